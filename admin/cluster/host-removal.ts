@@ -33,9 +33,16 @@ import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-conf
 import type { OperationContext, WaitOptions } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { count, json, optionalFlag, text } from "../view/json-schema.ts";
-import { previewDrain } from "./hosts.ts";
-import { applyMapChange } from "./map-change.ts";
-import { destroyOsd, whyRejected } from "./osds.ts";
+import {
+  confirmDrain,
+  type Drain,
+  type DrainPreview,
+  previewDrain,
+  startDrain,
+  whyNotDrained,
+  whyRejected,
+} from "./drain.ts";
+import { destroyOsd } from "./osds.ts";
 
 const DEFAULT_TIMEOUT_MS = 86_400_000;
 /** Long enough for a controller failover and for the host's OSDs to be marked down. */
@@ -52,6 +59,8 @@ interface RemovalPlan {
   readonly host: HostRecord | undefined;
   /** Undefined if no agent responds, in which case the host counts as dead. */
   readonly agent: AgentEndpoint | undefined;
+  /** Undefined if the host has no OSDs. */
+  readonly drain: (Drain & { readonly preview: DrainPreview }) | undefined;
   readonly result: {
     readonly host: string;
     readonly osds: OsdId[];
@@ -91,14 +100,16 @@ async function planRemoval(
   }
   requireAnotherKeyHolder(hosts, await readRegistrations(client, "agent"), name);
   const agent = await findResponsiveAgent(context, name);
+  let drain: RemovalPlan["drain"];
   if (osds.length > 0) {
     const settleMs = Math.min(timeoutMs, SETTLE_TIMEOUT_MS);
-    await previewDrain(context, { name, osds }, reduceRedundancy);
+    const request = { subject: `host ${name}`, osds, reduceRedundancy };
+    drain = { ...request, preview: await previewDrain(context, request) };
     if (agent === undefined) await requireDataElsewhere(context, name, osds, settleMs);
     else await requireDrained(context, name, osds);
   }
   const keepsKey = agent === undefined && host !== undefined && holdsClusterKey(host);
-  return { host, agent, result: { host: name, osds, keepsKey } };
+  return { host, agent, drain, result: { host: name, osds, keepsKey } };
 }
 
 async function hasEmptyCrushBucket(context: OperationContext, name: string): Promise<boolean> {
@@ -122,19 +133,20 @@ function holdsClusterKey({ roles }: HostRecord): boolean {
 }
 
 async function remove(context: OperationContext, name: string, options: RemovalOptions) {
-  const { timeoutMs = DEFAULT_TIMEOUT_MS, reduceRedundancy } = options;
-  const { host, agent, result } = await planRemoval(context, name, options);
+  const { timeoutMs = DEFAULT_TIMEOUT_MS } = options;
+  const { host, agent, drain, result } = await planRemoval(context, name, options);
+  if (drain !== undefined) confirmDrain(context, drain, drain.preview);
   const { osds } = result;
   context.caller.signal?.throwIfAborted();
   await context.audit(`started removing host ${name}`);
   const hint = `Check kelp status, then run kelp host rm ${name} again.`;
   const wait = { timeoutMs, hint };
-  if (osds.length > 0) await applyMapChange(context, { type: "osdOut", osds, reduceRedundancy });
+  if (drain !== undefined) await startDrain(context, drain);
   // Replace the monitor first: recovery can take hours, and another failure would end the quorum.
   if (host !== undefined) await retireMonitor(context, name, host, wait);
   if (osds.length > 0) {
     context.caller.progress?.printLine(`waiting until no data depends on ${name}`);
-    await context.waitUntil(() => whyRejected(context, { type: "osdSafeToDestroy", osds }), wait);
+    await context.waitUntil(() => whyNotDrained(context, osds), wait);
   }
   const remaining = findHostOsds(await context.map(), name, host);
   const added = [...remaining.keys()].find((osd) => !osds.includes(osd));
@@ -145,9 +157,11 @@ async function remove(context: OperationContext, name: string, options: RemovalO
   for (const [osd, info] of remaining) {
     assert(osds.includes(osd), `osd.${osd} was not checked to be safe to destroy`);
     const text = await destroyOsd(context, osd, info, agent);
-    if (agent !== undefined) context.caller.progress?.printLine(text);
+    if (agent === undefined) continue;
+    for (const line of text.split("\n")) context.caller.progress?.printLine(line);
   }
-  if (agent !== undefined) await stopStrayOsds(context, agent);
+  // The agent of `kelp up` also runs the OSDs of the other hosts.
+  if (host !== undefined && agent !== undefined) await stopStrayOsds(context, agent);
   if (await hasEmptyCrushBucket(context, name))
     await context.execute({ type: "crushRemove", item: name });
   if ((await context.map()).maintenance.has(name)) {

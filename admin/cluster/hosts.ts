@@ -39,7 +39,7 @@ import { listHostOsds } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
-import { type Command, FORCE_ADVICE, type Impact } from "../../cluster/message/command.ts";
+import { type Command, FORCE_ADVICE } from "../../cluster/message/command.ts";
 import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
 import { formatAddress, isLoopbackHost } from "../../cluster/net/address.ts";
@@ -52,8 +52,8 @@ import { defineOperation } from "../core/operation.ts";
 import { requireCli } from "../core/safeguards.ts";
 import { count, json, optionalFlag, type Shape, text } from "../view/json-schema.ts";
 import { hostView } from "../view/schemas.ts";
-import { applyMapChange } from "./map-change.ts";
-import { countUndrainablePgs, REDUCTION_HINT, requireRoom, storeUsage } from "./osds.ts";
+import { previewDrain, startDrain } from "./drain.ts";
+import { storeUsage } from "./osds.ts";
 
 const AGENT_PROBE_TIMEOUT_MS = 3_000;
 const PROBE_TIMEOUT_MS = 2_000;
@@ -209,13 +209,13 @@ export const drainHost = defineOperation({
   output: json.object({ host: text, osds: json.array(count) }),
   async run(context, { host, reduceRedundancy }) {
     const osds = await requireOsds(context, host);
-    await previewDrain(context, { name: host, osds }, reduceRedundancy);
-    await applyMapChange(context, { type: "osdOut", osds, reduceRedundancy });
+    await startDrain(context, { subject: `host ${host}`, osds, reduceRedundancy });
     return { host, osds };
   },
   async dryRun(context, { host, reduceRedundancy }) {
     const osds = await requireOsds(context, host);
-    return await previewDrain(context, { name: host, osds }, reduceRedundancy);
+    return (await previewDrain(context, { subject: `host ${host}`, osds, reduceRedundancy }))
+      .impact;
   },
   audit: ({ host }) => `started draining host ${host}`,
 });
@@ -487,28 +487,6 @@ function deriveState(osds: readonly OsdDfRow[], agent: AgentState): HostReport["
   if (osds.some(({ isUp }) => !isUp)) return "degraded";
   if (osds.some(({ reweight }) => reweight > 0)) return "up";
   return osds.some(({ pgCount }) => pgCount > 0) ? "draining" : "drained";
-}
-
-/** Returns the effect of a drain. Throws if the other hosts cannot hold the replicas or the data. */
-export async function previewDrain(
-  context: OperationContext,
-  host: Pick<Host, "name" | "osds">,
-  reduceRedundancy?: boolean,
-): Promise<Impact> {
-  const { name, osds } = host;
-  const map = await context.map();
-  const undersizedCount = countUndrainablePgs(map, osds, reduceRedundancy);
-  if (undersizedCount > 0) {
-    const problem = `cannot drain host ${name}: ${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas or fragments`;
-    const coded =
-      map.erasureProfiles.size > 0 ? " For an erasure-coded pool, raise fragments_per_domain." : "";
-    const replace = `If another machine takes its place, run kelp host replace ${name}.`;
-    const hint = `${replace} Otherwise, add a host first. ${REDUCTION_HINT}${coded}`;
-    throw errorWithHint("REJECTED", problem, hint);
-  }
-  const impact = await context.preview({ commands: [{ type: "osdOut", osds, reduceRedundancy }] });
-  requireRoom(map, impact, `host ${name}`);
-  return impact;
 }
 
 /**

@@ -57,14 +57,9 @@ import { requireCli } from "../core/safeguards.ts";
 import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
 import { type ReplacementView, replacementView } from "../view/schemas.ts";
 import { queryAllDisks, queryDisks, whyWrongDisk } from "./disks.ts";
+import { listUndersizedWithout, previewDrain, whyRejected } from "./drain.ts";
 import { withReplaceLock } from "./map-change.ts";
-import {
-  countUndersizedWithout,
-  destroyOsd,
-  guardNewDisks,
-  requireOsd,
-  whyRejected,
-} from "./osds.ts";
+import { destroyOsd, drainOf, guardNewDisks, requireOsd } from "./osds.ts";
 
 const REPORT_TIMEOUT_MS = 30_000;
 
@@ -367,11 +362,10 @@ async function drain(target: Target): Promise<"drained" | "draining" | "noRoom">
   const { context, map, osd, confirm } = target;
   const isOut = map.reweights.get(osd)?.weight === 0;
   if (isOut && (await isDrained(context, osd))) return "drained";
-  const markOut = { type: "osdOut", osds: [osd] } as const;
-  const { fullest, bytes } = await context.preview({ commands: [markOut], force: true });
-  const keepsAllReplicas = countUndersizedWithout(map, osd) === 0;
-  const dataFits = bytes === 0 || (fullest?.utilization ?? 0) < map.ratios.backfillfull;
-  const hasRoom = keepsAllReplicas && dataFits;
+  // A disk that is only being replaced must not change the layout of any pool.
+  const keepsAllReplicas = listUndersizedWithout(map, [osd]).length === 0;
+  const markOut = keepsAllReplicas ? await findDrainCommand(context, osd) : undefined;
+  const hasRoom = markOut !== undefined;
   const isAlreadyDraining = isOut && hasRoom;
   if (!confirm && !isAlreadyDraining) {
     const effect = hasRoom
@@ -382,6 +376,18 @@ async function drain(target: Target): Promise<"drained" | "draining" | "noRoom">
   if (!hasRoom) return "noRoom";
   await context.execute(markOut);
   return "draining";
+}
+
+/** Returns undefined if the drain would be refused, or would change a pool. */
+async function findDrainCommand(context: OperationContext, osd: OsdId) {
+  try {
+    const { command, impact } = await previewDrain(context, drainOf(osd));
+    return impact.confirmation === undefined ? command : undefined;
+  } catch (error) {
+    const isRefused = isOperationError(error, "REJECTED") && error.reason !== "LATER";
+    if (isRefused || isOperationError(error, "DENIED")) return undefined;
+    throw error;
+  }
 }
 
 /** Throws unless the disks of the other running OSDs are known to work. */

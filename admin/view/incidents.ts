@@ -157,7 +157,7 @@ function inferCause(check: HealthCheck, unexplained: readonly HealthCheck[]): Ca
   const own = topic ? unexplained.filter((each) => codesOf(topic).includes(each.code)) : [check];
   // PG_AVAILABILITY is only a warning while a new controller waits for the first PG reports.
   const isStarting = code === "PG_AVAILABILITY" && check.severity === "HEALTH_WARN";
-  const isExpected = isStarting || code === "OBJECT_MISPLACED";
+  const isExpected = isStarting || code === "OBJECT_MISPLACED" || code === "POOL_SPREAD_PENDING";
   const advice = isExpected ? { nextStep: NO_ACTION } : adviseOnCheck(check, topic);
   return {
     id: topic ?? code.toLowerCase(),

@@ -6,7 +6,7 @@ import { readdir } from "node:fs/promises";
 import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { asUser } from "../../cluster/kv/path-owner.ts";
-import { classifyPgState, isInState, type PgState } from "../../cluster/map/pg-state.ts";
+import { classifyPgState, isInState, type PgState, pgState } from "../../cluster/map/pg-state.ts";
 import { findDiskOwner, LOST_AND_FOUND, readIdentity } from "../../osd/daemon/data-directory.ts";
 import { findMount } from "../../osd/store/block-devices.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
@@ -59,8 +59,9 @@ export function whyNeeded(path: string, contents: DiskContents | undefined, clus
   if (isForeign) return "it belongs to another cluster";
   const isMapped = contents?.stores.some((store) => cluster.stores.includes(store));
   if (isMapped || cluster.paths.includes(path)) return "an OSD still uses it";
+  // A clean PG has all its copies, even if some cannot move to where the map says.
   const isClean = (state: PgState) =>
-    classifyPgState(state) === "clean" && !isInState(state, "inconsistent");
+    classifyPgState(state & ~pgState("remapped")) === "clean" && !isInState(state, "inconsistent");
   return cluster.pgStates.every(isClean) ? undefined : "some PGs are not clean";
 }
 

@@ -14,7 +14,9 @@ export async function printDryRun(flags: OutputFlags, report: DryRunReport): Pro
 }
 
 function formatDryRun(report: DryRunReport, options: TableOptions): string[] {
-  const { text, confirmation } = report;
+  const { text } = report;
+  // Further lines only repeat parts of the change.
+  const [confirmation] = report.confirmation?.split("\n") ?? [];
   const lines = [
     { label: "Change", text, isWarning: false },
     ...describeImpact(report),

@@ -85,7 +85,12 @@ export function classifyPgState(state: PgState): PgKind {
   if (isIn("read_only")) return "read_only";
   if (isIn("degraded")) return "degraded";
   if (isIn("undersized")) return "undersized";
-  return isIn("clean") ? "clean" : "misplaced";
+  return isIn("clean") && !isIn("remapped") ? "clean" : "misplaced";
+}
+
+/** Whether the PG has all its copies and moves none, although some are not where the map says. */
+export function isCleanButRemapped(state: PgState): boolean {
+  return isInState(state, "clean") && isInState(state, "remapped");
 }
 
 export function countPgKinds(states: readonly { state: PgState; count: number }[]): PgKinds {

@@ -80,6 +80,11 @@ const COMMANDS = {
   osdHandOver: { id: 13, body: record({ osd: osdIdCodec, successor: osdIdCodec, bytes: u53 }) },
   /** Performs the pending automatic mark-outs now. */
   osdRebuild: { id: 14, body: record({}) },
+  /** Marks the OSDs out if their data has another place. Needs the feature "release-0-4". */
+  osdDrain: {
+    id: 15,
+    body: record({ osds, reduceRedundancy: optional(bool), confirm: optional(bool) }),
+  },
 
   poolCreate: {
     id: 20,

@@ -36,6 +36,7 @@ import {
   crushSwap,
   crushUnlink,
 } from "./crush-tree.ts";
+import { osdDrain } from "./drain.ts";
 import { featureEnable } from "./features.ts";
 import { blocklistAdd, blocklistRemove, flagSet, flagUnset, ratiosSet } from "./flags.ts";
 import { formatList } from "./format.ts";
@@ -78,6 +79,7 @@ const HANDLERS: { readonly [Name in CommandName]: Handler<Name> } = {
   osdNew,
   osdIn,
   osdOut,
+  osdDrain,
   osdRebuild,
   osdDown,
   osdReweight,

@@ -3,6 +3,7 @@
 import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
 import type { DaemonBuild } from "../../cluster/map/build.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
 import type { PgState } from "../../cluster/map/pg-state.ts";
 import type { UndoEntries } from "../../cluster/map/undo.ts";
@@ -55,6 +56,8 @@ export interface CommandContext {
   /** Whether the OSD with this store was registered long ago, and has still not started. */
   readonly isOverdue?: ((uuid: string) => boolean) | undefined;
   readonly forecastMarkOuts?: (() => readonly PendingMarkOut[]) | undefined;
+  /** The utilization of each OSD's disk once the data has moved as the map says. */
+  readonly forecastUtilization?: ((map: OsdMap) => ReadonlyMap<OsdId, number>) | undefined;
   /** The builds of all daemons but the OSDs, if the latest survey succeeded. */
   readonly daemons?: readonly DaemonBuild[] | undefined;
   /**

@@ -230,14 +230,30 @@ export function shrinkPools(change: Edit, config: CommandSettings): Edit | Rejec
   for (const [pool, settings] of change.map.poolSettings) {
     const current =
       change.map.automaticPools.get(pool) && readReplication(change.map, pool, hardware);
-    if (!current) continue;
-    const limit = current.domainType === 0 ? undefined : current.perDomain;
-    if (countPlaces(hardware.osdCounts, limit) >= current.size) continue;
-    const target = planReplication(hardware, settings.name);
-    const minSize = Math.min(settings.minSize, minSizeOf(target));
-    const fitted = fitPool(result.map, pool, { ...settings, minSize }, hardware, target);
+    if (!current || hasPlaces(hardware, current)) continue;
+    const fitted = shrinkPool(result.map, pool, settings, hardware, current);
     if (isRejection(fitted)) return fitted;
     result = edit(fitted.map, `${result.description}; ${fitted.description}`);
   }
   return result;
+}
+
+/** Whether enough OSDs are in for all the replicas. */
+export function hasPlaces({ osdCounts }: Hardware, current: Replication): boolean {
+  const { size, domainType, perDomain } = current;
+  return countPlaces(osdCounts, domainType === 0 ? undefined : perDomain) >= size;
+}
+
+/** Fits an automatic pool to the OSDs that are in. If there are enough, only its rule changes. */
+export function shrinkPool(
+  map: OsdMap,
+  pool: PoolId,
+  settings: PoolSettings,
+  hardware: Hardware,
+  current: Replication,
+): Edit | Rejection {
+  if (hasPlaces(hardware, current)) return fitPool(map, pool, settings, hardware, current);
+  const target = planReplication(hardware, settings.name);
+  const minSize = Math.min(settings.minSize, minSizeOf(target));
+  return fitPool(map, pool, { ...settings, minSize }, hardware, target);
 }

@@ -29,6 +29,7 @@ import { summarizePgs } from "../stats/pg-stats.ts";
 import { assessCluster } from "../stats/pg-tolerance.ts";
 import { computePoolDf, computeUsableSpace } from "../stats/pool-df.ts";
 import { listEpisodes } from "../stats/progress.ts";
+import { forecastUtilization } from "../stats/space-forecast.ts";
 import type {
   ControllerRequest,
   ControllerState,
@@ -161,6 +162,7 @@ function buildCommandContext(
     settings: state.settings,
     isOverdue: (uuid) => nowMs > (leader.startDeadlinesMs.get(uuid) ?? nowMs),
     forecastMarkOuts: () => forecastMarkOuts(leader.membership, baseMapOf(leader.pipeline), nowMs),
+    forecastUtilization: (map) => forecastUtilization(leader, leader.pipeline.published, map),
     daemons: leader.upgrade.daemons,
     findUndoEntries: (epoch) => (epoch === undo?.epoch ? undo.undoEntries : undefined),
   };

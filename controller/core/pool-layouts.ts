@@ -2,7 +2,7 @@
  * Adapts the layouts of pools to the hardware, unless the operator has chosen them.
  *
  * A replicated pool moves only to a layout that survives more failures (invariant C21). For an
- * erasure-coded pool, the limit of fragments per failure domain falls as hosts join, and rises only
+ * erasure-coded pool, the limit of fragments per failure domain falls as hosts join, and rises here only
  * if the CRUSH map has too few places, counting OSDs that are down or out (invariant C19).
  */
 
@@ -10,7 +10,7 @@ import { formatQuantity } from "../../cluster/base/format.ts";
 import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { isInState, pgState } from "../../cluster/map/pg-state.ts";
+import { isCleanButRemapped, isInState, pgState } from "../../cluster/map/pg-state.ts";
 import type { PoolSettings } from "../../cluster/map/pool-info.ts";
 import { rawFactor } from "../../cluster/map/pool-info.ts";
 import {
@@ -115,10 +115,14 @@ function planGrowth(context: PoolContext, hardware: Hardware, mayMove: boolean):
   return edit(raised, `raised min_size of pool "${settings.name}" to ${minSize}`);
 }
 
-/** `countPlaced` only samples a large pool, so this also checks the PGs that are reported undersized. */
+/**
+ * `countPlaced` only samples a large pool, so this also checks the PGs that are reported undersized,
+ * or that are clean only because they keep an OSD that is out.
+ */
 function hasUnplacedReplicas({ map, pool, settings: { size }, leader }: PoolContext): boolean {
   const isUnplaced = (state: number, seed: number): boolean =>
-    isInState(state, "undersized") && countOsds(map, { pool, seed }) < size;
+    (isInState(state, "undersized") || isCleanButRemapped(state)) &&
+    countOsds(map, { pool, seed }) < size;
   return (
     countPlaced(map, pool) < size || leader.pgs.pools.get(pool)?.states.some(isUnplaced) === true
   );

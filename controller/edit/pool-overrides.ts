@@ -32,8 +32,8 @@ export function isRelease({ rule, size, minSize }: CommandOf<"poolSet">): boolea
 
 /** Records the operator's choices. Setting the current value counts, and so does undoing a change. */
 export function recordOverrides(before: OsdMap, after: OsdMap, command: Command): OsdMap {
-  // The layouts of `reduceRedundancy` are the controller's choice.
-  if (command.type === "osdOut") return after;
+  // The layouts after a drain are the controller's choice.
+  if (command.type === "osdOut" || command.type === "osdDrain") return after;
   let map = pinChosenRules(before, after, command);
   for (const [id, settings] of after.poolSettings) {
     const old = before.poolSettings.get(id);

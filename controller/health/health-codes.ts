@@ -67,6 +67,12 @@ export const HEALTH_CODES = {
       "The cluster cannot restore missing copies by itself. The details say what would help.",
     command: "kelp osd tree",
   },
+  OSD_DRAIN_BLOCKED: {
+    ...warning("Some data cannot leave a drained disk"),
+    explanation:
+      "These OSDs are out, but the others are too few for all replicas or fragments. Keep their disks. Repeat the drain to fit the pools to the remaining hardware, or mark the OSDs in.",
+    command: "kelp osd in ID",
+  },
   PG_LOST: {
     ...warning("Some data was declared lost", "loss"),
     explanation:
@@ -290,6 +296,12 @@ export const HEALTH_CODES = {
     ...warning("Erasure-coded data needs more hosts or disks", "redundancy"),
     explanation:
       "These erasure-coded pools lack OSDs, or would lose data with a single host. They spread out automatically once there are enough hosts with free space.",
+    command: "kelp osd tree",
+  },
+  POOL_SPREAD_PENDING: {
+    ...warning("Erasure-coded data will soon spread over the new hosts"),
+    explanation:
+      "These pools would still lose data with a single host. Kelp spreads them once the disks have been unchanged for five minutes, so that the data moves only once.",
     command: "kelp osd tree",
   },
   POOL_APP_NOT_ENABLED: {

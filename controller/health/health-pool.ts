@@ -4,8 +4,14 @@ import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { erasureProfileOf, type PoolSettings } from "../../cluster/map/pool-info.ts";
-import { layoutSettingsOf, readPoolLayout } from "../../cluster/map/pool-layout.ts";
+import {
+  countPlaces,
+  layoutOf,
+  layoutSettingsOf,
+  readPoolLayout,
+} from "../../cluster/map/pool-layout.ts";
 import type { HealthCheck } from "../../cluster/message/query.ts";
+import { surveyDomains } from "../commands/layout-rules.ts";
 import { ratio } from "../stats/osd-df.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
 import { osdFractions, quotaRatioOf } from "../stats/pool-df.ts";
@@ -18,10 +24,8 @@ const QUOTA_NEARFULL = 0.8;
 export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
   yield* fullChecks(input);
   yield* pgCountChecks(input);
-  const { map, pgs } = input;
-  yield* perPoolCheck(input, "POOL_TOO_FEW_HOSTS", "with too few hosts or OSDs", (id, settings) =>
-    describeCrowding(map, id, settings),
-  );
+  const { pgs } = input;
+  yield* crowdingChecks(input);
   yield* redundancyChecks(input);
   yield* perPoolCheck(
     input,
@@ -108,9 +112,36 @@ function listHosts(map: OsdMap, id: PoolId) {
   return Array.from(osdFractions(map, id).keys(), (osd) => map.osds.get(osd)?.host);
 }
 
+function* crowdingChecks(input: HealthInput): Generator<HealthCheck> {
+  const describeIf =
+    (isPending: boolean): PoolText =>
+    (id, settings) => {
+      const text = describeCrowding(input, id, settings);
+      return text && isAboutToSpread(input, id, settings) === isPending ? text : undefined;
+    };
+  yield* perPoolCheck(input, "POOL_TOO_FEW_HOSTS", "with too few hosts or OSDs", describeIf(false));
+  yield* perPoolCheck(
+    input,
+    "POOL_SPREAD_PENDING",
+    "about to spread over more hosts",
+    describeIf(true),
+  );
+}
+
+/** Whether the pool has enough hosts to survive the loss of one, and nothing blocks its move. */
+function isAboutToSpread(input: HealthInput, id: PoolId, { size }: PoolSettings): boolean {
+  const { map, pgs, blockedPools } = input;
+  const [layout, profile] = [layoutOf(map, id), erasureProfileOf(map, id)];
+  if (layout === undefined || profile === undefined || map.pinnedPools.has(id)) return false;
+  if (map.flags.has("norebalance") || blockedPools?.has(id)) return false;
+  const isWorking = [...osdFractions(map, id).keys()].every((osd) => map.osds.get(osd)?.up);
+  if (!isWorking || pgs.pools.get(id)?.sums.degraded !== 0) return false;
+  return countPlaces(surveyDomains(map, layout, "in"), profile.m) >= size;
+}
+
 /** A placement that the operator has chosen raises no warning, as long as it has enough OSDs. */
 function describeCrowding(
-  map: OsdMap,
+  { map, pgs }: HealthInput,
   id: PoolId,
   { name, size, minSize }: PoolSettings,
 ): string | undefined {
@@ -121,6 +152,8 @@ function describeCrowding(
   if (osdCount < size)
     return `pool '${name}' has ${osdCount} of ${size} OSDs, and needs ${minSize} to accept writes`;
   if (fragmentsPerDomain <= profile.m || map.pinnedPools.has(id)) return undefined;
+  // A default pool stays after its data has been converted, and then has nothing to lose.
+  if (pgs.unreportedCount === 0 && pgs.pools.get(id)?.sums.objects === 0) return undefined;
   // A single server is not expected to survive its own loss.
   if (new Set(listHosts(map, id)).size === 1) return undefined;
   return `pool '${name}' has up to ${fragmentsPerDomain} fragments per ${failureDomain}, but survives the loss of only ${profile.m}`;

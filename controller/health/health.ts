@@ -9,6 +9,7 @@ import { JOB_HEALTH_CODES } from "../../cluster/message/job-report.ts";
 import { HEALTH_STATUSES, type HealthCheck } from "../../cluster/message/query.ts";
 import { HEALTH_CODES, healthCheck } from "./health-codes.ts";
 import { diskChecks, isDiskCode } from "./health-disk.ts";
+import { drainChecks } from "./health-drain.ts";
 import type { HealthInput } from "./health-input.ts";
 import { osdChecks } from "./health-osd.ts";
 import { pgChecks } from "./health-pg.ts";
@@ -27,6 +28,7 @@ export function healthChecks(input: HealthInput): HealthCheck[] {
     ...poolChecks(input),
     ...pgChecks(input),
     ...recoveryChecks(input),
+    ...drainChecks(input),
     ...damageChecks(input),
     ...fileSystemChecks(input),
     ...historyChecks(input),

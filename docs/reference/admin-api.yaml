@@ -9451,6 +9451,27 @@ paths:
                     type:
                       type: string
                       enum:
+                        - osdDrain
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                    reduceRedundancy:
+                      type: boolean
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
                         - poolCreate
                     name:
                       type: string
@@ -10569,6 +10590,27 @@ paths:
                         - osdRebuild
                   required:
                     - type
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdDrain
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      maxItems: 1024
+                    reduceRedundancy:
+                      type: boolean
+                    confirm:
+                      type: boolean
+                  required:
+                    - type
+                    - osds
                 - type: object
                   additionalProperties: false
                   properties:

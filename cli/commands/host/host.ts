@@ -1,5 +1,6 @@
 /** `kelp host`: lists, adds, drains and removes hosts, and puts them into maintenance. */
 import type { Command } from "@commander-js/extra-typings";
+import { waitUntilDrained } from "../../../admin/cluster/drain.ts";
 import { confirmMove } from "../../../admin/cluster/host-moves.ts";
 import { removeHost, SETTLE_TIMEOUT_MS } from "../../../admin/cluster/host-removal.ts";
 import {
@@ -11,7 +12,6 @@ import {
   listHosts,
   setHostServers,
 } from "../../../admin/cluster/hosts.ts";
-import { waitUntilDrained } from "../../../admin/cluster/osds.ts";
 import { previewOperation, runOperation } from "../../../admin/core/operation.ts";
 import { HOST_DIRECTORY_HELP } from "../../../agent/layout/data-directory.ts";
 import { formatBytes, formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
@@ -48,10 +48,11 @@ export function registerHost(program: Command): void {
   addControllerOptions(subcommand(host, "ls", "list the hosts, their daemons and usage")).action(
     async (flags) => print(flags, await perform(flags, listHosts, {}), formatHosts),
   );
-  addChangeOptions(subcommand(host, "drain", "move all data off a host, and wait until it is done"))
+  const drain = subcommand(host, "drain", "move all data off a host, and wait until it is done");
+  addConfirmOption(addChangeOptions(drain))
     .argument("<host>", "host name")
     .option("--cancel", "mark the host's OSDs in again")
-    .option("--reduce-redundancy", "fit the pools to the remaining hosts, if they are too few")
+    .option("--reduce-redundancy", "proceed even if fewer than three hosts remain")
     .action(async (host, flags) => {
       if (flags.cancel) return await changeHost(cancelDrain)(host, flags);
       const input = { host, reduceRedundancy: flags.reduceRedundancy };
@@ -117,11 +118,13 @@ function registerAddressChange(host: Command): void {
 }
 
 function registerHostRemove(host: Command): void {
-  addQueryOptions(subcommand(host, "rm", "permanently remove a drained or dead host"))
+  addConfirmOption(
+    addQueryOptions(subcommand(host, "rm", "permanently remove a drained or dead host")),
+  )
     .argument("<host>", "name of the host")
     .option("--dry-run", "check that the host can be removed, without changing anything")
     .option("--timeout <duration>", "how long to wait for recovery (default: 24h)", parseDuration)
-    .option("--reduce-redundancy", "fit the pools to the remaining hosts, if they are too few")
+    .option("--reduce-redundancy", "proceed even if fewer than three hosts remain")
     .addHelpText("after", REMOVE_HELP)
     .action(async (name, flags) => {
       const input = {

@@ -2,14 +2,9 @@
 import { posix } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { listDisks } from "../../../admin/cluster/disks.ts";
+import { waitUntilDrained } from "../../../admin/cluster/drain.ts";
 import { readHosts, requireHost } from "../../../admin/cluster/hosts.ts";
-import {
-  addOsd,
-  findAgentForNewOsd,
-  removeOsd,
-  requireOsd,
-  waitUntilDrained,
-} from "../../../admin/cluster/osds.ts";
+import { addOsd, findAgentForNewOsd, removeOsd, requireOsd } from "../../../admin/cluster/osds.ts";
 import { replaceOsd } from "../../../admin/cluster/replace-osd.ts";
 import type { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
@@ -90,7 +85,7 @@ export function registerDisk(program: Command): void {
     addChangeOptions(subcommand(group, "rm", "move a disk's data to the others, then remove it")),
   )
     .argument("<disk>", DISK, parseDisk)
-    .option("--reduce-redundancy", "fit the pools to the remaining disks, if they are too few")
+    .option("--reduce-redundancy", "proceed even if too few disks remain for three replicas")
     .addOption(
       new Option("--no-drain", "fail unless the data has already moved").conflicts(
         "reduceRedundancy",
@@ -100,12 +95,10 @@ export function registerDisk(program: Command): void {
     .action(async (disk, { drain, reduceRedundancy, ...flags }) => {
       const input = { osd: await resolveOsd(flags, disk), drain, reduceRedundancy };
       if (!flags.yes && !flags.dryRun) {
-        const { bytes } = await performDryRun(flags, removeOsd, input);
+        const { bytes, confirmation } = await performDryRun(flags, removeOsd, input);
         const name = typeof disk === "number" ? `osd.${disk}` : `${disk.host}:${disk.path}`;
-        requireConfirmation(
-          flags,
-          `this moves ${formatBytes(bytes)} to other disks, and then permanently removes ${name}`,
-        );
+        const effect = `this moves ${formatBytes(bytes)} to other disks, and then permanently removes ${name}`;
+        requireConfirmation(flags, confirmation ? `${effect}; ${confirmation}` : effect);
       }
       await runRemove(flags, input);
     });

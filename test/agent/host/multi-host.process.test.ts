@@ -126,7 +126,7 @@ async function formCluster(guide: Guide): Promise<S3Load> {
   expect(await guide.follow("Check the cluster")).toMatch(/3 of 3 in quorum.*s3, nbd, nfs/s);
   await guide.follow("Create a bucket");
   expect(await guide.host(1).run("kelp pool info gateway.data size")).toMatch(/\b3\b/);
-  await guide.expectRefusal(1, "kelp host rm host3", /too few hosts/);
+  await guide.expectRefusal(1, "kelp host rm host3", /--reduce-redundancy/);
   expect(banner).toMatch(/history +7d/);
   const load = new S3Load({
     endpoints: [1, 2, 3, 4].map((number) => `https://${guide.net.host(number).address}:9000`),

@@ -203,6 +203,7 @@ const EXAMPLES: Command[] = [
   { type: "osdOkToStop", osds },
   { type: "osdReplace", osd, store: { uuid: "a", bytes: 1, deviceClass: "hdd" } },
   { type: "osdRebuild" },
+  { type: "osdDrain", osds, confirm: true },
   { type: "osdHandOver", osd, successor: osd, bytes: 1 },
   {
     type: "poolCreate",

@@ -75,6 +75,7 @@ test("a running OSD is rebuilt only when it has been drained", () => {
   cluster.force({ type: "osdOut", osds: [osdId(FIRST)] });
   cluster.runFor(2_000);
   cluster.report("active", "remapped");
+  cluster.report("active", "clean", "remapped");
   expect([...cluster.map.rebuiltOsds]).toEqual([]);
   cluster.report("active", "clean");
   expect([...cluster.map.rebuiltOsds]).toEqual([FIRST]);

@@ -1,5 +1,6 @@
 /** A controller with one automatic pool, whose OSDs report when a test asks them to. */
 import { expect } from "vitest";
+import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
@@ -24,6 +25,7 @@ export const set = (given: Partial<CommandOf<"poolSet">>): Command => ({
 export class Cluster extends ControllerHarness {
   pgStat: Partial<PgStat> = {};
   osdStat: Partial<OsdStat> = {};
+  usedBytesOf: ((osd: OsdId) => number) | undefined;
   diskScaleOf: ((osd: number) => number) | undefined;
 
   constructor(hosts: readonly number[] | OsdMap, settings: Partial<ControllerSettings> = {}) {
@@ -55,7 +57,8 @@ export class Cluster extends ControllerHarness {
     });
     for (const osd of isReported ? this.map.osds.keys() : []) {
       const totalBytes = 10_000 * (this.diskScaleOf?.(osd) ?? 1);
-      const stat = osdStat({ totalBytes, usedBytes: 500, ...this.osdStat });
+      const usedBytes = this.usedBytesOf?.(osd) ?? 500;
+      const stat = osdStat({ totalBytes, usedBytes, ...this.osdStat });
       const pgs = reports.find((each) => each.osd === osd)?.pgs ?? [];
       this.send(`osd.${osd}`, { type: "stats", ...report(this.map, osd, { pgs, stat }) });
     }

@@ -18,7 +18,9 @@ import type { HealthInput } from "../../../controller/health/health-input.ts";
 import { buildHealthReport, type Mute, withMute } from "../../../controller/health/mutes.ts";
 import { noRates } from "../../../controller/stats/osd-stats.ts";
 import type { PgNumRecommendation } from "../../../controller/stats/pg-num-recommendation.ts";
+import { published } from "../../cluster/map/osd-map-fixture.ts";
 import { buildErasureMap } from "../commands/erasure-fixture.ts";
+import { osds, runCommand } from "../commands/fixture.ts";
 import { Cluster } from "../core/redundancy-harness.ts";
 import { withDown, withOsd, withOut, withPool } from "../stats/stats-fixture.ts";
 import { checkOf, codesOf, type GivenHealth, healthInput, MAP } from "./health-fixture.ts";
@@ -28,6 +30,16 @@ function buildUnevenMap() {
   cluster.addHost(1, 1);
   cluster.check();
   return cluster.map;
+}
+
+function buildCrowdedMap() {
+  const map = buildErasureMap("2+1", [2, 1, 0]);
+  return published(map, runCommand(map, { type: "crushReweight", item: "osd.12", weight: 1 }).map);
+}
+
+function buildBlockedMap() {
+  const map = new Cluster([1, 1, 1]).map;
+  return { ...withOut(map, 0), pgTemp: new Map([[poolId(1), new Map([[0, osds(0, 6, 12)]])]]) };
 }
 
 const computeHealth = (input: HealthInput, mutes: readonly Mute[]) =>
@@ -111,7 +123,9 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   PG_AVAILABILITY: { pgStat: inState("down") },
   RECOVERY_BLOCKED: { pgStat: inState("down") },
   PG_DEGRADED: { pgStat: inState("active", "degraded") },
-  POOL_TOO_FEW_HOSTS: { map: buildErasureMap("4+2", [3, 3]) },
+  POOL_TOO_FEW_HOSTS: { map: buildErasureMap("4+2", [3, 3]), pgStat: () => ({ objects: 1 }) },
+  POOL_SPREAD_PENDING: { map: buildCrowdedMap(), pgStat: () => ({ objects: 1 }) },
+  OSD_DRAIN_BLOCKED: { map: buildBlockedMap(), pgStat: inState("active", "clean", "remapped") },
   PG_READ_ONLY: { pgStat: inState("active", "read_only") },
   PG_UNDERSIZED: { pgStat: inState("active", "undersized") },
   PG_DAMAGED: { pgStat: inState("active", "inconsistent") },

@@ -86,8 +86,8 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     name: "identity/removes-needed-osd",
     invariant: "A5: the admin API cannot give up an OSD's data.",
     file: "admin/cluster/osds.ts",
-    find: "await requireSafeToDestroy(context, osd);\n  if (countUndrainablePgs",
-    replace: "if (countUndrainablePgs",
+    find: "await requireSafeToDestroy(context, osd);\n  if (listUndrainablePools",
+    replace: "if (listUndrainablePools",
     killedBy: {
       test: "test/admin/core/safeguards.test.ts",
       title: "cannot remove an OSD",

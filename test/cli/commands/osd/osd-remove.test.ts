@@ -2,7 +2,7 @@ import { existsSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
-import { countUndersizedWithout } from "../../../../admin/cluster/osds.ts";
+import { listUndersizedWithout } from "../../../../admin/cluster/drain.ts";
 import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import { readLatestMap } from "../../../../cluster/coordination/map-reader.ts";
@@ -40,7 +40,7 @@ describe("kelp disk rm without an agent", () => {
     expect([exitCode, err]).toEqual([3, expect.stringMatching(/not safe[\s\S]*--no-drain/)]);
     await kelp.out("osd", "out", "0");
     expect((await kelp.run("disk", "rm", "3", "--yes")).err).toMatch(
-      /8 PGs would become undersized/,
+      /"images".*--reduce-redundancy/s,
     );
     expect(await osds()).toEqual([0, 1, 2, 3]);
   });
@@ -87,17 +87,24 @@ test("with an agent, kills the process and deletes the directory", async () => {
   expect(await kelp.out("disk", "rm", "1", "--yes")).toMatch(/^osd\.1 removed/);
   expect(killedOsds).toEqual(["osd.0", "osd.1"]);
   expect([existsSync(osdDirectory), await osds()]).toEqual([false, [0, 2, 3]]);
+
+  // The same agent runs the OSDs of all hosts.
+  await kelp.out("host", "rm", "h2");
+  expect([killedOsds, await osds()]).toEqual([
+    ["osd.0", "osd.1", "osd.2"],
+    [0, 3],
+  ]);
 });
 
 const mapWith = (hosts: number, osds: number) =>
   buildOsdMap({ racks: 1, hosts, osds }, { pools: [{ pgNum: 8, name: "rbd" }] });
 
 test("PGs become undersized only if no other host or OSD can take the replica", () => {
-  expect(countUndersizedWithout(mapWith(4, 1), osdId(0))).toBe(0);
-  expect(countUndersizedWithout(mapWith(3, 1), osdId(0))).toBe(8);
-  expect(countUndersizedWithout(mapWith(3, 2), osdId(0))).toBe(0);
+  expect(listUndersizedWithout(mapWith(4, 1), [osdId(0)])).toEqual([]);
+  expect(listUndersizedWithout(mapWith(3, 1), [osdId(0)])).toEqual([1]);
+  expect(listUndersizedWithout(mapWith(3, 2), [osdId(0)])).toEqual([]);
 });
 
 test("an OSD that is already out cannot be drained without a replacement either", () => {
-  expect(countUndersizedWithout(withOut(mapWith(3, 1), 0), osdId(0))).toBe(8);
+  expect(listUndersizedWithout(withOut(mapWith(3, 1), 0), [osdId(0)])).toEqual([1]);
 });
