@@ -8,12 +8,9 @@
 import { formatPercent, formatQuantity } from "../../cluster/base/format.ts";
 import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profile.ts";
+import { isFormerPool, isPlanPool, isUnusedPool } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import {
-  FS_APPLICATION,
-  GATEWAY_APPLICATION,
-  type PoolSettings,
-} from "../../cluster/map/pool-info.ts";
+import type { PoolSettings } from "../../cluster/map/pool-info.ts";
 import {
   countPlaces,
   DEFAULT_SIZE,
@@ -56,7 +53,6 @@ export function osdDrain(
     pending,
     osds.map((osd) => [osd, WEIGHT_ONE]),
   );
-  const conversion = suggestConversion(pending, osds);
   let { map } = out;
   const refits: string[] = [];
   let needsConfirmation = false;
@@ -65,7 +61,10 @@ export function osdDrain(
     const candidate = { map, pool, settings, reduceRedundancy };
     const profile = map.erasureProfiles.get(pool);
     const refit = profile
-      ? refitFragments(candidate, profile, { conversion, isEmpty: isEmpty(pool, context) })
+      ? refitFragments(candidate, profile, {
+          conversion: suggestConversion(pending, pool, osds),
+          isUnused: isUnused(pending, pool, context),
+        })
       : refitReplicas(candidate, context);
     if (isRejection(refit)) return refit;
     if (losesOsds(whileIn, refit.map, pool)) return refuseCustomRule(settings);
@@ -121,24 +120,23 @@ function refitReplicas(candidate: Candidate, context: CommandContext): Edit | Re
 function refitFragments(
   { map, pool, settings, reduceRedundancy }: Candidate,
   profile: ErasureProfile,
-  { conversion, isEmpty }: { readonly conversion: string; readonly isEmpty: boolean },
+  { conversion, isUnused }: { readonly conversion: string | undefined; readonly isUnused: boolean },
 ): Edit | Rejection {
-  const { name, size, application } = settings;
+  const { name, size } = settings;
   const layout = layoutOf(map, pool);
   if (layout === undefined) return refuseCustomRule(settings);
   const subject = `pool "${name}" (${formatProfile(profile)})`;
-  const isConvertible = !isEmpty && [GATEWAY_APPLICATION, FS_APPLICATION].includes(application);
   const osdCounts = surveyDomains(map, layout, "in");
   if (countPlaces(osdCounts) < size) {
     const problem = `${subject} needs ${size} disks, and ${countPlaces(osdCounts)} would remain`;
-    return refuse(problem, isConvertible ? conversion : ADD_HARDWARE);
+    return refuse(problem, conversion ?? ADD_HARDWARE);
   }
   const perDomain = findMinPerDomain(osdCounts, size);
   const domain = map.crush.typeNames.get(layout.domainType);
   const losesDomain = perDomain > profile.m && layout.perDomain <= profile.m;
-  if (losesDomain && !isEmpty && !reduceRedundancy) {
+  if (losesDomain && !isUnused && !reduceRedundancy) {
     const problem = `${subject} would no longer survive the loss of a ${domain}`;
-    return refuse(problem, isConvertible && osdCounts.length > 1 ? conversion : ACCEPT_REDUCTION);
+    return refuse(problem, conversion && osdCounts.length > 1 ? conversion : ACCEPT_REDUCTION);
   }
   if (map.pinnedPools.has(pool)) {
     const problem = `${subject} has a fixed limit of ${formatQuantity(layout.perDomain, "fragment")} per ${domain}, and would need ${perDomain}`;
@@ -147,21 +145,33 @@ function refitFragments(
   const moved = withLayout(map, pool, settings, { ...layout, perDomain });
   if (isRejection(moved)) return moved;
   const change = `moving pool "${name}" to at most ${perDomain} fragments per ${domain}`;
+  if (isUnused) return edit(moved, `${change} (it holds no data)`);
   if (perDomain < profile.m) return edit(moved, change);
   const effect = perDomain === profile.m ? "stops its writes" : "can lose its data";
   return edit(moved, `${change}, so a failed ${domain} ${effect}`);
 }
 
 /** A PG that has not reported may have objects. */
-function isEmpty(pool: PoolId, { stats }: CommandContext): boolean {
+function isUnused(map: OsdMap, pool: PoolId, { stats }: CommandContext): boolean {
   const reports = [...stats.reports()].filter(({ pg }) => pg.pool === pool);
-  return reports.length > 0 && reports.every(({ objects }) => objects === 0);
+  const emptyCount = reports.filter(({ objects }) => objects === 0).length;
+  return emptyCount === map.pools.get(pool)?.pgNum && isUnusedPool(map, pool, 0);
 }
 
-/** `kelp plan` already leaves out the OSDs that are out, and does not accept their names. */
-function suggestConversion(map: OsdMap, drained: readonly OsdId[]): string {
+/** Returns undefined if no plan would take the data out of the pool, or one already has. */
+function suggestConversion(
+  map: OsdMap,
+  pool: PoolId,
+  drained: readonly OsdId[],
+): string | undefined {
+  if (!isPlanPool(map, pool)) return undefined;
+  if (isFormerPool(map, pool)) {
+    if (map.plan?.state === "done") return undefined;
+    if (map.plan?.state === "running") return "Wait for its conversion to finish: kelp watch";
+  }
   const isStaying = (osd: OsdId) => isOsdIn(map, osd) && !drained.includes(osd);
   const staying = new Set([...map.osds].flatMap(([osd, { host }]) => (isStaying(osd) ? host : [])));
+  // `kelp plan` already leaves out the OSDs that are out, and does not accept their names.
   const names = drained
     .filter((osd) => isOsdIn(map, osd))
     .map((osd) => {

@@ -2,6 +2,7 @@
 
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { isFormerPool } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { erasureProfileOf, type PoolSettings } from "../../cluster/map/pool-info.ts";
 import {
@@ -152,8 +153,9 @@ function describeCrowding(
   if (osdCount < size)
     return `pool '${name}' has ${osdCount} of ${size} OSDs, and needs ${minSize} to accept writes`;
   if (fragmentsPerDomain <= profile.m || map.pinnedPools.has(id)) return undefined;
-  // A default pool stays after its data has been converted, and then has nothing to lose.
-  if (pgs.unreportedCount === 0 && pgs.pools.get(id)?.sums.objects === 0) return undefined;
+  // A default pool stays after a plan has emptied it, and then has nothing to lose.
+  const isEmpty = pgs.unreportedCount === 0 && pgs.pools.get(id)?.sums.objects === 0;
+  if (isEmpty && isFormerPool(map, id)) return undefined;
   // A single server is not expected to survive its own loss.
   if (new Set(listHosts(map, id)).size === 1) return undefined;
   return `pool '${name}' has up to ${fragmentsPerDomain} fragments per ${failureDomain}, but survives the loss of only ${profile.m}`;

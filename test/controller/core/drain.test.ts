@@ -7,6 +7,7 @@ import { create, listMappings, SLOTS_PER_HOST } from "../commands/erasure-fixtur
 import { Cluster, set } from "./redundancy-harness.ts";
 
 const CODED = poolId(2);
+const DATA = "gateway.data";
 const DONE = { type: "commandDone" };
 
 const osdsOf = (host: number) =>
@@ -14,9 +15,9 @@ const osdsOf = (host: number) =>
 const drain = (host: number, given: Partial<CommandOf<"osdDrain">> = {}) =>
   ({ type: "osdDrain", osds: osdsOf(host), ...given }) as const;
 
-function withCodedPool(profile: string, hosts: readonly number[], application = "s3"): Cluster {
+function withCodedPool(profile: string, hosts: readonly number[], name = DATA): Cluster {
   const cluster = new Cluster(hosts);
-  cluster.apply(create(profile, { application }));
+  cluster.apply(create(profile, { name, application: "s3" }));
   cluster.check();
   return cluster;
 }
@@ -103,19 +104,25 @@ describe("a refusal names the pool and one remedy", () => {
   ])("a plan, if the profile %s", (_, hosts) => {
     const cluster = withCodedPool("4+2", hosts);
     const name = cluster.map.osds.get(osdId(0))?.host;
-    expect(findRemedy(cluster, drain(0), "coded")).toEqual([`kelp plan --remove ${name} --apply`]);
+    expect(findRemedy(cluster, drain(0), DATA)).toEqual([`kelp plan --remove ${name} --apply`]);
     cluster.force({ type: "osdOut", osds: osdsOf(0) });
-    expect(findRemedy(cluster, drain(0), "coded")).toEqual(["kelp plan --apply"]);
+    expect(findRemedy(cluster, drain(0), DATA)).toEqual(["kelp plan --apply"]);
   });
 
   test("no plan for a pool that a plan would not convert", () => {
-    const cluster = withCodedPool("4+2", [1, 1, 1, 1, 2], "");
-    expect(findRemedy(cluster, drain(0), "coded")).toBeNull();
+    const cluster = withCodedPool("4+2", [1, 1, 1, 1, 2], "own");
+    expect(findRemedy(cluster, drain(0), "own")).toBeNull();
   });
 
   test("which ends once the plan has emptied the pool", () => {
     const cluster = withCodedPool("5+2", [2, 4, 2, 2]);
-    expect(findRemedy(cluster, drain(0), "coded")).toHaveLength(1);
+    cluster.pgStat = { objects: 0, bytes: 0 };
+    cluster.check();
+    expect(findRemedy(cluster, drain(0), DATA)).toEqual([expect.stringContaining("--apply")]);
+    cluster.pgStat = {};
+    cluster.check();
+    cluster.apply({ type: "planApply", confirm: true });
+    expect(findRemedy(cluster, drain(0), DATA)).toEqual(["kelp watch"]);
     cluster.pgStat = { objects: 0, bytes: 0 };
     cluster.check();
     cluster.apply(drain(0, { confirm: true }));
@@ -126,9 +133,11 @@ describe("a refusal names the pool and one remedy", () => {
   test("the release of a size or a limit that the operator has fixed", () => {
     const cluster = withCodedPool("2+2", [2, 2, 2, 1]);
     cluster.apply(set({ size: 4 }));
-    cluster.apply(set({ name: "coded", fragmentsPerDomain: 1, confirm: true }));
-    expect(findRemedy(cluster, drain(3), "coded")).toEqual(["kelp pool set coded crush_rule auto"]);
-    cluster.apply(set({ name: "coded", rule: "auto", confirm: true }));
+    cluster.apply(set({ name: DATA, fragmentsPerDomain: 1, confirm: true }));
+    expect(findRemedy(cluster, drain(3), DATA)).toEqual([
+      "kelp pool set gateway.data crush_rule auto",
+    ]);
+    cluster.apply(set({ name: DATA, rule: "auto", confirm: true }));
     const remedy = findRemedy(cluster, drain(3), "gateway.index");
     expect(remedy).toEqual(["kelp pool set gateway.index size auto"]);
     cluster.apply(set({ rule: "auto", confirm: true }));
