@@ -203,7 +203,7 @@ async function retirePools(context: OperationContext, map: PlannedMap, isSecondS
   const reasons: (string | undefined)[] = [];
   for (const [pool, { name, nodelete }] of map.poolSettings) {
     if (!isFormerPool(map, pool) || classPools.has(name)) continue;
-    if (map.plan.createdPools.has(pool) && !nodelete)
+    if (map.plan.removablePools.has(pool) && !nodelete)
       reasons.push(await retirePool(context, map, pool));
     // A search can miss a version that changes meanwhile. What two searches miss is an orphan.
     else if (!isSecondSearch && !(await isPoolEmpty(context, map, pool)))

@@ -64,7 +64,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   "pinned rule of pool": () => ({ set: true }),
   "automatic size of pool": ({ automaticPools }) => ({ automatic: soleValue(automaticPools) }),
   "rebuild of osd": () => ({ finished: true }),
-  plan: ({ plan }) => ({ ...plan, createdPools: Object.fromEntries(plan?.createdPools ?? []) }),
+  plan: ({ plan }) => ({ ...plan, removablePools: Object.fromEntries(plan?.removablePools ?? []) }),
   "last pool id": ({ poolIdMax }) => ({ id: poolIdMax }),
   feature: () => ({ enabled: true }),
   "maintenance of host": () => ({ set: true }),

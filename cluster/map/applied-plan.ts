@@ -29,8 +29,11 @@ export const appliedPlan = record({
   objectPool: poolIdCodec,
   /** Undefined if files are replicated. */
   filePool: optional(poolIdCodec),
-  /** The pools that plans have created. A closed pool accepts no new data (invariant Y2). */
-  createdPools: sortedMap(poolIdCodec, oneOf("open", "closed"), { max: MAX_PLAN_POOLS }),
+  /**
+   * The pools that plans have created, and the default pools that are erasure-coded. Each is removed
+   * once it is a former pool and empty. A closed pool accepts no new data (invariant Y2).
+   */
+  removablePools: sortedMap(poolIdCodec, oneOf("open", "closed"), { max: MAX_PLAN_POOLS }),
 });
 export type AppliedPlan = TypeOf<typeof appliedPlan>;
 
@@ -51,7 +54,7 @@ export function isPlanPool({ plan, poolSettings }: PlanMap, pool: PoolId): boole
   const name = poolSettings.get(pool)?.name;
   if (name === undefined) return false;
   const isDefault = name === GATEWAY_POOL_NAMES.data || name === FS_DATA_POOL_NAME;
-  return isDefault || plan?.createdPools.has(pool) === true;
+  return isDefault || plan?.removablePools.has(pool) === true;
 }
 
 export function isFormerPool(map: PlanMap, pool: PoolId): boolean {
@@ -61,7 +64,7 @@ export function isFormerPool(map: PlanMap, pool: PoolId): boolean {
 }
 
 export function isPoolClosed({ plan }: Pick<PlanMap, "plan">, pool: PoolId): boolean {
-  return plan?.createdPools.get(pool) === "closed";
+  return plan?.removablePools.get(pool) === "closed";
 }
 
 /** Whether the pool holds nothing, and gets no data unless an operator directs some to it. */

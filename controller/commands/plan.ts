@@ -82,11 +82,14 @@ export function planApply(
   const loss = moves.map((move) => describeLoss(map, move)).find(Boolean);
   if (loss !== undefined && !confirm) return rejected("UNCONFIRMED", loss);
 
-  const createdPools = new Map(pending.plan?.createdPools);
-  for (const pool of map.pools.keys()) if (!pending.pools.has(pool)) createdPools.set(pool, "open");
-  if (createdPools.size > MAX_PLAN_POOLS)
+  const removablePools = new Map(pending.plan?.removablePools);
+  for (const pool of map.pools.keys()) if (!pending.pools.has(pool)) removablePools.set(pool, "open");
+  // Even an empty erasure-coded pool needs all its disks, so it would keep the cluster from shrinking.
+  for (const pool of map.erasureProfiles.keys())
+    if (isPlanPool(map, pool) && !removablePools.has(pool)) removablePools.set(pool, "open");
+  if (removablePools.size > MAX_PLAN_POOLS)
     return rejected("IN_USE", "too many pools of earlier plans remain; let this plan finish first");
-  const pools = { objectPool: objectTarget.pool, filePool, createdPools };
+  const pools = { objectPool: objectTarget.pool, filePool, removablePools };
   const plan = { epoch: nextEpoch(pending), state: "running", ...pools } as const;
   const description = `converting objects and files to ${erasure ? formatProfile(erasure) : "replicas"}`;
   return edit({ ...map, plan }, description);
@@ -212,35 +215,42 @@ export function planClosePool(
 ): CommandResult {
   const plan = findRetiringPlan(pending, pool);
   if (plan === undefined) return rejectChangedPlan();
-  const createdPools = new Map(plan.createdPools).set(pool, "closed");
+  const removablePools = new Map(plan.removablePools).set(pool, "closed");
   const description = `closed pool "${pending.poolSettings.get(pool)?.name}" to new data`;
-  return edit({ ...pending, plan: { ...plan, createdPools } }, description);
+  return edit({ ...pending, plan: { ...plan, removablePools } }, description);
 }
 
 /** The sender has proven that the pool is empty. This repeats what the controller can check itself. */
 export function planRemovePool(
   pending: OsdMap,
   { pool }: CommandOf<"planRemovePool">,
-  { stats }: CommandContext,
+  context: CommandContext,
 ): CommandResult {
   const name = pending.poolSettings.get(pool)?.name;
   if (!findRetiringPlan(pending, pool) || !isPoolClosed(pending, pool)) return rejectChangedPlan();
   if (pending.lostPgs.size > 0)
     return rejected("UNSAFE", `pool "${name}" stays until kelp check has examined the lost PGs`);
-  const emptyPgs = [...stats.reports()].filter(
+  const emptyPgs = [...context.stats.reports()].filter(
     ({ pg, state, objects }) =>
       pg.pool === pool && objects === 0 && isInState(state, "active") && !isInState(state, "stale"),
   );
   if (emptyPgs.length !== pending.pools.get(pool)?.pgNum)
     return rejected("UNSAFE", `not all PGs of pool "${name}" are active and empty`);
-  return edit(withoutPool(pending, pool), `removed the empty pool "${name}"`);
+  const map = withoutPool(pending, pool);
+  if (name !== GATEWAY_POOL_NAMES.data) return edit(map, `removed the empty pool "${name}"`);
+  // The gateways' default pool must exist. As a replicated one, it follows any hardware.
+  const command = { name, application: GATEWAY_APPLICATION, pgNum: MIN_PG_NUM, confirm: true };
+  const settings = { ...context.settings, gatewayDataErasure: undefined, pgsPerOsdMax: Infinity };
+  const created = poolCreate(map, { type: "poolCreate", ...command }, { ...context, settings });
+  if (created.type === "rejected") return created;
+  return edit(created.map, `replaced the empty pool "${name}" with a replicated one`);
 }
 
 /** Returns the running plan, if it may remove the pool. */
 function findRetiringPlan(map: OsdMap, pool: PoolId): AppliedPlan | undefined {
   const { plan } = map;
   const isRetiring = isFormerPool(map, pool) && !map.poolSettings.get(pool)?.nodelete;
-  return plan?.state === "running" && plan.createdPools.has(pool) && isRetiring ? plan : undefined;
+  return plan?.state === "running" && plan.removablePools.has(pool) && isRetiring ? plan : undefined;
 }
 
 function rejectChangedPlan(): Rejection {

@@ -490,7 +490,7 @@ export function withoutPool(map: OsdMap, id: PoolId): OsdMap {
   const { plan } = map;
   return {
     ...map,
-    plan: plan && { ...plan, createdPools: withoutKey(plan.createdPools, id) },
+    plan: plan && { ...plan, removablePools: withoutKey(plan.removablePools, id) },
     pools: withoutKey(map.pools, id),
     poolSettings: withoutKey(map.poolSettings, id),
     poolScaling: withoutKey(map.poolScaling, id),

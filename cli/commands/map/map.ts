@@ -41,7 +41,7 @@ export function toMapJson(map: OsdMap): object {
     erasureProfiles: Object.fromEntries(map.erasureProfiles),
     pinnedPools: [...map.pinnedPools],
     automaticPools: Object.fromEntries(map.automaticPools),
-    plan: map.plan && { ...map.plan, createdPools: Object.fromEntries(map.plan.createdPools) },
+    plan: map.plan && { ...map.plan, removablePools: Object.fromEntries(map.plan.removablePools) },
     pgUpmap: pgTableToJson(map.pgUpmap, "osds"),
     pgUpmapItems: pgTableToJson(map.pgUpmapItems, "items"),
     pinnedUpmaps: pgTableToJson(map.pinnedUpmaps, "pinned"),

@@ -147,7 +147,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 25 * 60_000 }, ()
   interopTool({ command: "linux.uml", debianPackage: "user-mode-linux" })("real hosts", () => {
     test("mount points swap, a host is replaced, and a disk moves", async () => {
       const site = new Site(root, [1, 1, 2]);
-      const spare = new Server({ name: "spare", root, net: site.spareNet, diskCount: 1 });
+      const spare = new Server({ name: "spare", root, net: site.spareNets[0], diskCount: 1 });
       onCleanup(() => spare.remove().finally(() => site.close(".ci/out/replacement")));
       const [host1, ...others] = site.servers;
       copyFileSync(buildCurrentDeb(root), join(site.directory, "kelp_current.deb"));

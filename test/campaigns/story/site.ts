@@ -22,7 +22,7 @@ export class Site {
   readonly servers: readonly [Server, Server, Server];
   /** The working directory of all servers and clients. */
   readonly directory: string;
-  readonly #net = new NetHosts(6);
+  readonly #net = new NetHosts(7);
   readonly #startMs = performance.now();
   #clients: Clients | undefined;
   #token = "";
@@ -37,9 +37,9 @@ export class Site {
     this.servers = [create(1, diskCounts[0]), create(2, diskCounts[1]), create(3, diskCounts[2])];
   }
 
-  /** The network of a further server. */
-  get spareNet() {
-    return this.#net.host(6);
+  /** The networks of two further servers. */
+  get spareNets() {
+    return [this.#net.host(6), this.#net.host(7)] as const;
   }
 
   get clients(): Clients {

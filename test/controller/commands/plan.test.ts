@@ -10,7 +10,7 @@ import type { PgReport } from "../../../controller/commands/command-context.ts";
 import { published } from "../../cluster/map/osd-map-fixture.ts";
 import { withOsd } from "../stats/stats-fixture.ts";
 import { buildErasureMap, POOL, set } from "./erasure-fixture.ts";
-import { cleanReports, pg, runCommand, runRejected } from "./fixture.ts";
+import { cleanReports, makeContext, pg, runCommand, runRejected } from "./fixture.ts";
 
 /** Three hosts, whose default pool stops accepting writes without one of them. */
 const MAP = buildErasureMap("2+2", [2, 2, 2], { name: "gateway.data", application: "s3" });
@@ -113,7 +113,7 @@ describe("retiring a pool (invariant Y3)", () => {
 
   test("removes a closed pool whose PGs are all active and empty", () => {
     const { map } = runCommand(closed, remove, withStats(closed));
-    expect([map.pools.has(pool), planOf(map).createdPools.has(pool)]).toEqual([false, false]);
+    expect([map.pools.has(pool), planOf(map).removablePools.has(pool)]).toEqual([false, false]);
   });
 
   test("keeps a pool that is open", () => {
@@ -132,16 +132,26 @@ describe("retiring a pool (invariant Y3)", () => {
     expect(runRejected(closed, remove, { ...context, force: true }).code).toBe("UNSAFE");
   });
 
-  test("closes neither a default pool, nor a target, nor a pool with the nodelete flag", () => {
+  test("replaces an erasure-coded default pool with a replicated one, which stays", () => {
+    const before = runCommand(replaced, { ...close, pool: POOL }).map;
+    const settings = { ...makeContext().settings, gatewayDataErasure: { k: 2, m: 2 } };
+    const { map } = runCommand(before, { ...remove, pool: POOL }, { ...withStats(before), settings });
+    const successor = poolId(map.poolIdMax);
+    expect(map.poolSettings.get(successor)).toMatchObject({ name: "gateway.data", size: 3 });
+    expect([map.pools.has(POOL), map.erasureProfiles.has(successor)]).toEqual([false, false]);
+    expect(runRejected(apply(map, "3+3"), { ...close, pool: successor }).code).toBe("MISMATCH");
+  });
+
+  test("closes neither a target nor a pool with the nodelete flag", () => {
     const guarded = runCommand(replaced, set({ name: "objects.3-3", nodelete: true })).map;
-    for (const each of [POOL, planOf(guarded).objectPool, pool])
+    for (const each of [planOf(guarded).objectPool, pool])
       expect(runRejected(guarded, { ...close, pool: each }).code).toBe("MISMATCH");
   });
 
   test("never sends data to a closed pool again", () => {
     const again = apply(closed, "3+3");
     expect(planOf(again).objectPool).toBeGreaterThan(closed.poolIdMax);
-    expect(planOf(again).createdPools.get(pool)).toBe("closed");
+    expect(planOf(again).removablePools.get(pool)).toBe("closed");
   });
 
   test("does not let the controller finish a plan that has been replaced or paused", () => {

@@ -73,7 +73,7 @@ async function expectWaiting(cluster: PlannedCluster, reason: string, pool: stri
   const { plan } = await cluster.readMap();
   const id = (await cluster.readPools()).get(pool)?.pool;
   check(
-    id !== undefined && plan?.createdPools.get(id) === "open",
+    id !== undefined && plan?.removablePools.get(id) === "open",
     `${reason} does not keep ${pool}`,
   );
 }
