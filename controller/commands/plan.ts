@@ -83,7 +83,8 @@ export function planApply(
   if (loss !== undefined && !confirm) return rejected("UNCONFIRMED", loss);
 
   const removablePools = new Map(pending.plan?.removablePools);
-  for (const pool of map.pools.keys()) if (!pending.pools.has(pool)) removablePools.set(pool, "open");
+  for (const pool of map.pools.keys())
+    if (!pending.pools.has(pool)) removablePools.set(pool, "open");
   // Even an empty erasure-coded pool needs all its disks, so it would keep the cluster from shrinking.
   for (const pool of map.erasureProfiles.keys())
     if (isPlanPool(map, pool) && !removablePools.has(pool)) removablePools.set(pool, "open");
@@ -239,7 +240,7 @@ export function planRemovePool(
   const map = withoutPool(pending, pool);
   if (name !== GATEWAY_POOL_NAMES.data) return edit(map, `removed the empty pool "${name}"`);
   // The gateways' default pool must exist. As a replicated one, it follows any hardware.
-  const command = { name, application: GATEWAY_APPLICATION, pgNum: MIN_PG_NUM, confirm: true };
+  const command = { name, application: GATEWAY_APPLICATION, confirm: true };
   const settings = { ...context.settings, gatewayDataErasure: undefined, pgsPerOsdMax: Infinity };
   const created = poolCreate(map, { type: "poolCreate", ...command }, { ...context, settings });
   if (created.type === "rejected") return created;
@@ -250,7 +251,9 @@ export function planRemovePool(
 function findRetiringPlan(map: OsdMap, pool: PoolId): AppliedPlan | undefined {
   const { plan } = map;
   const isRetiring = isFormerPool(map, pool) && !map.poolSettings.get(pool)?.nodelete;
-  return plan?.state === "running" && plan.removablePools.has(pool) && isRetiring ? plan : undefined;
+  return plan?.state === "running" && plan.removablePools.has(pool) && isRetiring
+    ? plan
+    : undefined;
 }
 
 function rejectChangedPlan(): Rejection {

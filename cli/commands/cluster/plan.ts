@@ -9,7 +9,7 @@ import type { PlanProgress } from "../../../cluster/coordination/plan-progress.t
 import { type HardwareChange, HOST_SYNTAX } from "../../../cluster/plan/inventory.ts";
 import { formatLayout, hasSameCoding, parseCoding } from "../../../cluster/plan/layout.ts";
 import { createPlan, type Option } from "../../../cluster/plan/plan.ts";
-import { subcommand } from "../../args/subcommand.ts";
+import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
   type ControllerFlags,
@@ -33,8 +33,10 @@ of it that leaves room to rebuild a failed disk. K+M is erasure coding with K
 data and M parity fragments. Only --apply and --pause change anything.`;
 
 export function registerPlan(program: Command): void {
-  addControllerOptions(
-    subcommand(program, "plan", "show what each layout stores and survives, or apply one"),
+  addConfirmOption(
+    addControllerOptions(
+      subcommand(program, "plan", "show what each layout stores and survives, or apply one"),
+    ),
   )
     .argument("[hosts...]", `plan a new cluster; each host is ${HOST_SYNTAX}`)
     .option("--add <hosts...>", "assume more disks, in a new host or a named one")
@@ -42,7 +44,6 @@ export function registerPlan(program: Command): void {
     .option("--layout <layout>", "show or apply this layout: K+M or replicas")
     .option("--apply", "convert objects and files, or resume a pause")
     .option("--pause", "pause the conversion")
-    .option("--yes", "apply without asking")
     .addHelpText("after", HELP)
     .action(async (hosts, flags) => {
       const { add = [], remove = [], layout, apply, pause } = flags;

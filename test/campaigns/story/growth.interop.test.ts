@@ -96,19 +96,23 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60 * 60_000 }, ()
       const addServers = async (servers: readonly Server[]) => {
         for (const server of servers) {
           await install(server);
-          await site.follow(host1, "kelp host add");
-          await site.follow(server, "kelp join TOKEN --disk /mnt/disk*");
+          const [token] = /kelp1_\S+/.exec(await kelp(site, "host add")) ?? [];
+          await server.run(`kelp join ${token} --disk /mnt/disk*`);
         }
         await site.resume(`the join of ${servers.map(({ name }) => name)}`);
       };
 
       await install(host1);
-      await host1.run(site.localize("kelp bootstrap --address 10.0.0.1 --disk /mnt/disk* --erasure 2+2"));
+      await host1.run(
+        site.localize("kelp bootstrap --address 10.0.0.1 --disk /mnt/disk* --erasure 2+2"),
+      );
       await kelp(site, "config set gateway gc-grace-period 30s");
       await site.startClients();
-      await host1.run("head -c 3000000 /dev/urandom > original; kelp cp original s3://photos/original");
+      await host1.run(
+        "head -c 3000000 /dev/urandom > original; kelp s3 cp original s3://photos/original",
+      );
       const pastTime = await host1.run("sleep 2; date -u +%FT%TZ; sleep 2");
-      await kelp(site, "rm s3://photos/original");
+      await kelp(site, "s3 rm s3://photos/original");
 
       await addServers([host2, host3]);
       await applyAdvice(site, await kelp(site, "plan"));
@@ -124,7 +128,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60 * 60_000 }, ()
       await reboot(site, host2);
 
       await kelp(site, `restore s3://photos/original --at ${pastTime} --yes`);
-      await host1.run("kelp cp s3://photos/original restored; cmp original restored");
+      await host1.run("kelp s3 cp s3://photos/original restored; cmp original restored");
       site.log(await site.clients.verify());
       site.log(await kelp(site, "check"));
     });

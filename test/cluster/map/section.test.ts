@@ -254,7 +254,9 @@ describe("the sections of the OSD map", () => {
     Object.assign(map, { slowOsds: new Set([osdId(1)]) });
     Object.assign(map, { rebuiltOsds: new Set([osdId(1)]) });
     const removablePools = new Map([[pg.pool, "closed"]]);
-    Object.assign(map, { plan: { epoch: 1, state: "paused", objectPool: pg.pool, removablePools } });
+    Object.assign(map, {
+      plan: { epoch: 1, state: "paused", objectPool: pg.pool, removablePools },
+    });
     for (const name of Object.keys(map) as (keyof OsdMap)[]) {
       if (name === "epoch" || name === "digest" || name === "crush") continue;
       const other = { ...map, [name]: EMPTY_MAP[name] };

@@ -135,7 +135,11 @@ describe("retiring a pool (invariant Y3)", () => {
   test("replaces an erasure-coded default pool with a replicated one, which stays", () => {
     const before = runCommand(replaced, { ...close, pool: POOL }).map;
     const settings = { ...makeContext().settings, gatewayDataErasure: { k: 2, m: 2 } };
-    const { map } = runCommand(before, { ...remove, pool: POOL }, { ...withStats(before), settings });
+    const { map } = runCommand(
+      before,
+      { ...remove, pool: POOL },
+      { ...withStats(before), settings },
+    );
     const successor = poolId(map.poolIdMax);
     expect(map.poolSettings.get(successor)).toMatchObject({ name: "gateway.data", size: 3 });
     expect([map.pools.has(POOL), map.erasureProfiles.has(successor)]).toEqual([false, false]);

@@ -121,7 +121,7 @@ describe("a refusal names the pool and one remedy", () => {
     expect(findRemedy(cluster, drain(0), DATA)).toEqual([expect.stringContaining("--apply")]);
     cluster.pgStat = {};
     cluster.check();
-    cluster.apply({ type: "planApply", confirm: true });
+    cluster.apply({ type: "planApply", sources: [], confirm: true });
     expect(findRemedy(cluster, drain(0), DATA)).toEqual(["kelp watch"]);
     cluster.pgStat = { objects: 0, bytes: 0 };
     cluster.check();

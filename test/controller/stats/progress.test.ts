@@ -197,7 +197,9 @@ test("a pool lowers the tolerance only while it has objects", () => {
   publish(withPool(map, 2, { pgNum: 1, pgpNum: 1, size: 1, minSize: 1 }));
   const spareDisks = (objects: number) => {
     advance();
-    assertDefined(stats.pools.get(poolId(2)), "the second pool").sums.objects = objects;
+    const pool = assertDefined(stats.pools.get(poolId(2)), "the second pool");
+    for (const spare of [pool.dataHosts, pool.dataOsds]) spare.fill(0);
+    pool.sums.objects = objects;
     return assessCluster(map, stats, createOsdStats(), { monitors: [], nowMs })?.data.disks;
   };
   expect([spareDisks(0), spareDisks(1)]).toEqual([2, 0]);
