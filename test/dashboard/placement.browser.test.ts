@@ -142,4 +142,20 @@ describeInBrowser("the Placement page", () => {
     await finished(page);
     await page.getByText("host1 reweighted to 50%").waitFor();
   });
+
+  test("applies a layout, and pauses and resumes the conversion", async () => {
+    const readState = async () =>
+      JSON.parse(await cluster.kelp("map", "dump", "--json")).plan?.state;
+    await cluster.kelp("osd", "in", "0", "1", "2", "3");
+    const page = await open("#/placement/space");
+    await page.getByRole("button", { name: "Apply 2+2" }).click();
+    await expectPresentable(page, "plan-apply");
+    await page.getByRole("button", { name: "Convert", exact: true }).click();
+    await page.getByRole("button", { name: "Pause" }).click();
+    await expect.poll(readState, POLL).toBe("paused");
+    await page.getByRole("button", { name: "Resume" }).waitFor();
+    await expectPresentable(page, "plan-paused");
+    await page.getByRole("button", { name: "Resume" }).click();
+    await expect.poll(readState, POLL).not.toBe("paused");
+  });
 });

@@ -69,7 +69,7 @@ export const POOL_SETTINGS: Readonly<Record<string, PoolSetting>> = {
   },
   erasure: {
     description: "data and parity fragments",
-    advice: "create another pool and use kelp bucket convert",
+    advice: "use kelp plan to convert the data to another profile",
     isErasureOnly: true,
     read: ({ erasure }) => erasure && formatProfile(erasure),
   },

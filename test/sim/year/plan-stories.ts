@@ -1,11 +1,14 @@
 /** What an applied plan waits for, leaves alone and frees (docs/internals/plans.md). */
 import { changeMap } from "../../../admin/cluster/cluster.ts";
-import { openOsds } from "../../../admin/core/context.ts";
+import { OperationContext, openOsds } from "../../../admin/core/context.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { updateFileSystem } from "../../../admin/files/file-systems.ts";
 import { applyPlan, pausePlan } from "../../../admin/plan/operations.ts";
 import { setStorageClass } from "../../../admin/s3/config.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
+import { isOperationError } from "../../../cluster/base/operation-error.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { connectS3 } from "./clients.ts";
 import { generateData } from "./model.ts";
@@ -39,6 +42,7 @@ export async function retireFormerPools(world: World): Promise<void> {
   const version = (await s3.send({ method: "PUT", ...locked, headers, body })).headers;
   cluster.uploadedBytes += OBJECT_BYTES;
   await cluster.backUp();
+  await expectDeniedInApi(world, "2+2");
   await cluster.apply("2+2");
   await cluster.waitUntilDone();
   check((await cluster.backUp()) < OBJECT_BYTES / 2, "a backup uploads converted data again");
@@ -63,6 +67,17 @@ export async function retireFormerPools(world: World): Promise<void> {
   check(Buffer.concat(body).equals(read.body), "an encrypted object has changed");
   await cluster.expectConverted();
   await cluster.expectIntact();
+  await site.run(updateFileSystem, { name: "share", pool: "filesystems" });
+  await expectDeniedInApi(world, "3+3");
+}
+
+/** Replicas survive the loss of two hosts, and no profile on three hosts does (invariant A5). */
+async function expectDeniedInApi({ site }: World, layout: string): Promise<void> {
+  const outcome = await site.withContext(({ session }) => {
+    const context = new OperationContext(session, { role: "apiAdmin", author: "an admin" });
+    return runOperation(context, applyPlan, { layout }).catch((error: unknown) => error);
+  });
+  check(isOperationError(outcome, "DENIED"), `the admin API may convert replicas to ${layout}`);
 }
 
 async function expectWaiting(cluster: PlannedCluster, reason: string, pool: string): Promise<void> {

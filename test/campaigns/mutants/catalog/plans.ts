@@ -47,6 +47,22 @@ export const PLAN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: COMMANDS, title: "which survives less" },
   },
   {
+    name: "plans/api-lowers-protection",
+    invariant: "A5: the admin API cannot apply a plan that survives less than any of its sources.",
+    file: "admin/plan/operations.ts",
+    find: "isRepeated ? [] : await listSourcePools(context, map)",
+    replace: "isRepeated ? await listSourcePools(context, map) : []",
+    killedBy: RETIREMENT,
+  },
+  {
+    name: "plans/closes-file-system-early",
+    invariant: "F28: an idle file system starts the conversion that its record requests.",
+    file: "fs/server/activation.ts",
+    find: " && fileSystem.conversion.followsChoice",
+    replace: "",
+    killedBy: RETIREMENT,
+  },
+  {
     name: "plans/writes-to-closed-pool",
     invariant: "Y2: a closed pool accepts no data.",
     file: "osd/pg/client-operations.ts",

@@ -1,4 +1,6 @@
 /** `kelp plan` on a real cluster, whose OSDs share one file system. The tests run in order. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { measureHost, sumBy } from "../../../../cluster/plan/inventory.ts";
 import type { Plan } from "../../../../cluster/plan/plan.ts";
@@ -26,6 +28,25 @@ test("counts a shared file system once, and finds the present layout", async () 
     survival: { data: { hosts: 1, disks: 2 }, writes: { hosts: 0, disks: 1 } },
     movement: { writtenBytes: 0 },
   });
+});
+
+test("converts an object only once the change is confirmed, and pauses", async () => {
+  const [file, text] = [join(cluster.directory, "upload"), "data".repeat(50_000)];
+  writeFileSync(file, text);
+  await cluster.kelp("bucket", "create", "s3://photos");
+  await cluster.kelp("s3", "cp", file, "s3://photos/a");
+  const readPool = async () => {
+    const { pools } = JSON.parse(await cluster.kelp("df", "--json"));
+    return pools.find(({ name }: { name: string }) => name === "objects.replicas");
+  };
+  const apply = ["plan", "--apply", "--layout", "replicas"];
+  await expect(cluster.kelp(...apply)).rejects.toThrow("--yes");
+  expect(await readPool()).toBeUndefined();
+  await cluster.kelp(...apply, "--yes");
+  await expect.poll(readPool, { timeout: 60_000 }).toMatchObject({ storedBytes: text.length });
+  await cluster.kelp("plan", "--pause");
+  expect(await plan()).toMatchObject({ conversion: { layout: "replicas", isPaused: true } });
+  expect(await cluster.kelp("s3", "cat", "s3://photos/a")).toBe(text);
 });
 
 test("claims no more than the operator's choice for the bucket index survives", async () => {
