@@ -78,6 +78,10 @@ stage_devices() {
   stage_story "$@"
 }
 
+stage_growth() {
+  stage_story "$@"
+}
+
 stage_upgrade() {
   stage_story "$@"
 }
