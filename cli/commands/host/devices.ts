@@ -174,7 +174,12 @@ async function erase(name: string, flags: ControllerFlags): Promise<string> {
   if (device) requireOnlyCopy(device);
   const contents = await readContents(path);
   // A host that has left its cluster, or never joined one, can erase only an empty disk.
-  const isUnused = contents?.isEmpty && findLayout(flags.dir) === undefined;
+  const hasCluster = findLayout(flags.dir) !== undefined;
+  if (!hasCluster && contents?.isEmpty === false) {
+    const hint = `Only if you are giving up that data, delete the files in ${path} and repeat this command.`;
+    throw refusalError(`cannot erase ${path}: it has data, and this host has no cluster`, hint);
+  }
+  const isUnused = contents?.isEmpty && !hasCluster;
   const reason = isUnused ? undefined : whyNeeded(path, contents, await readClusterUse(flags));
   if (reason !== undefined) {
     const hint = "Replace or remove the disk, and wait until kelp status shows only clean PGs.";
