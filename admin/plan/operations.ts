@@ -1,4 +1,6 @@
 /** Applies and pauses a plan. The conversion itself runs in the daemons (plan-job.ts). */
+
+import type { OsdId } from "../../cluster/base/ids.ts";
 import {
   errorWithHint,
   isOperationError,
@@ -6,12 +8,15 @@ import {
 } from "../../cluster/base/operation-error.ts";
 import { readPlanProgress, writePlanProgress } from "../../cluster/coordination/plan-progress.ts";
 import { formatTarget } from "../../cluster/map/applied-plan.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { classifyPgState } from "../../cluster/map/pg-state.ts";
-import type { CommandOf } from "../../cluster/message/command.ts";
+import type { Command } from "../../cluster/message/command.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
-import { formatLayout, hasSameCoding, parseCoding } from "../../cluster/plan/layout.ts";
+import { formatCoding, hasSameCoding, parseCoding } from "../../cluster/plan/layout.ts";
 import { createPlan, type Option, type Plan } from "../../cluster/plan/plan.ts";
 import { describeMovement } from "../../cluster/plan/plan-text.ts";
+import { osdNames } from "../../controller/commands/format.ts";
+import { isOsdIn } from "../../controller/stats/osd-stats.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation, runOperation } from "../core/operation.ts";
 import { requireCli } from "../core/safeguards.ts";
@@ -83,11 +88,15 @@ export const applyPlan = defineOperation({
       hasSameCoding(option.layout, parseCoding(formatTarget(map)));
     const sources = isRepeated ? [] : await listSourcePools(context, map);
     const command = { type: "planApply", erasure: k > 1 ? { k, m } : undefined, sources } as const;
-    const loss = await findLoss(context, command);
-    const name = formatLayout(option.layout);
+    const lostOsds = findLostOsds(map, remove, isRepeated);
+    const markOuts = lostOsds.length > 0 ? ([{ type: "osdOut", osds: lostOsds }] as const) : [];
+    if (lostOsds.length > 0) requireCli(context, "give up OSDs that are down");
+    const loss = await findLoss(context, [...markOuts, { ...command, confirm: false }]);
+    const name = formatCoding(option.layout);
     if (loss !== undefined) requireCli(context, `apply ${name}, because ${loss}`);
     const consequences = [
       `this converts objects and files to ${name}.`,
+      ...(lostOsds.length > 0 ? [`It first marks ${osdNames(lostOsds)} out.`] : []),
       ...(loss ? [`Afterwards, ${loss}.`] : []),
       ...describeMovement(option, plan),
       ...survey.exceptions,
@@ -95,6 +104,7 @@ export const applyPlan = defineOperation({
     context.caller.confirm?.(consequences.join(" "));
     // The announcement comes first, because a repeated request would find no loss (invariant A15).
     if (loss) await context.announce("protection", `is applying ${name}; ${loss}`);
+    for (const markOut of markOuts) await context.execute(markOut);
     await context.execute({ ...command, confirm: loss !== undefined });
     return await recordProgress(context);
   },
@@ -124,7 +134,7 @@ function checkFit(plan: Plan, option: Option | undefined): asserts option is Opt
   const current = plan.options.find(({ isCurrent }) => isCurrent);
   const peak = peakOf(option) ?? Number.POSITIVE_INFINITY;
   if (peak < plan.nearfullRatio || peak <= Math.min(peakOf(current) ?? 0, 1)) return;
-  const layout = option ? formatLayout(option.layout) : "the recommended layout";
+  const layout = option ? formatCoding(option.layout) : "the recommended layout";
   const hint = "Add disks or delete data. kelp plan shows what each layout needs.";
   throw errorWithHint("FULL", `the present data does not fit with ${layout}`, hint);
 }
@@ -139,13 +149,29 @@ function checkReadable({ health, pgStates }: ClusterStatus): void {
   throw errorWithHint("REJECTED", problem, "See kelp health, and follow its advice first.");
 }
 
-/** Previews the command. Returns the reduction in failure tolerance, if any. */
+/**
+ * Returns the down OSDs that are in, and that `remove` gives up. The new pools must not count on them.
+ * Throws if any other is down, unless the plan only continues.
+ */
+function findLostOsds(map: OsdMap, remove: readonly string[], isRepeated: boolean): OsdId[] {
+  const down = [...map.osds].filter(([osd, { up }]) => !up && isOsdIn(map, osd));
+  const lost = down.filter(
+    ([osd, { host }]) => remove.includes(host) || remove.includes(`osd.${osd}`),
+  );
+  const others = down.filter((each) => !lost.includes(each)).map(([osd]) => osd);
+  if (others.length === 0 || isRepeated) return lost.map(([osd]) => osd);
+  const names = [...remove, ...others.map((osd) => `osd.${osd}`)].join(" ");
+  const hint = `Start them first. If they are lost for good, run kelp plan --remove ${names}`;
+  throw errorWithHint("REJECTED", `some OSDs are down: ${osdNames(others)}`, hint);
+}
+
+/** Previews the commands. Returns the reduction in failure tolerance, if any. */
 async function findLoss(
   context: OperationContext,
-  command: Omit<CommandOf<"planApply">, "confirm">,
+  commands: readonly Command[],
 ): Promise<string | undefined> {
   try {
-    await context.preview({ commands: [{ ...command, confirm: false }] });
+    await context.preview({ commands });
     return undefined;
   } catch (error) {
     if (!isOperationError(error, "UNCONFIRMED")) throw error;

@@ -14,6 +14,7 @@ import { announce } from "../../cluster/coordination/announcements.ts";
 import { type PlanProgress, writePlanProgress } from "../../cluster/coordination/plan-progress.ts";
 import type { Job } from "../../cluster/jobs/job-runner.ts";
 import { formatTarget, isFormerPool, isPoolClosed } from "../../cluster/map/applied-plan.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { LeaderJobContext } from "../../controller/daemon/start-controller.ts";
 import { OperationContext, openOsds, type Session } from "../core/context.ts";
 import { ProgressEstimate } from "../core/progress-estimate.ts";
@@ -27,7 +28,7 @@ import {
 
 const INTERVAL_MS = 5_000;
 /** The pause after a search of the indexes is this many times its duration. */
-const SEARCH_PAUSE_FACTOR = 10;
+const PAUSE_FACTOR = 3;
 /** The pause after the rest of a run grows in the same way, up to this limit. */
 const MAX_INTERVAL_MS = MINUTE_MS;
 /** By this time after its start, all reachable servers follow a plan. */
@@ -65,7 +66,7 @@ export class PlanJob implements Job {
   }
 
   readonly intervalMs = (): number =>
-    Math.min(Math.max(INTERVAL_MS, SEARCH_PAUSE_FACTOR * this.#durationMs), MAX_INTERVAL_MS);
+    Math.min(Math.max(INTERVAL_MS, PAUSE_FACTOR * this.#durationMs), MAX_INTERVAL_MS);
 
   async run(signal: AbortSignal): Promise<void> {
     const map = this.#context.map();
@@ -91,9 +92,8 @@ export class PlanJob implements Job {
       });
     try {
       const isDone = await this.#advance(context, { ...map, plan }, observation, isCurrent);
-      const { waitsFor, estimate } = observation;
       if (isDone) await this.#publish(undefined);
-      else if (isCurrent()) await report(waitsFor ? `waiting for ${waitsFor}` : estimate.label);
+      else if (isCurrent()) await report(describeState(map, observation));
     } catch (error) {
       if (!isCurrent()) return;
       await report(`stopped by an error: ${messageOf(error)}`);
@@ -142,7 +142,7 @@ export class PlanJob implements Job {
     const misplaced = files.waitsFor ?? (await findUnfinishedObjects(context, map, checkCurrent));
     observation.waitsFor = misplaced ?? (await retirePools(context, map, observation.wasClean));
     observation.wasClean = misplaced === undefined;
-    observation.nextSearchAtMs = clock.nowMs() + SEARCH_PAUSE_FACTOR * (clock.nowMs() - nowMs);
+    observation.nextSearchAtMs = clock.nowMs() + PAUSE_FACTOR * (clock.nowMs() - nowMs);
     if (observation.waitsFor !== undefined) return false;
     await context.execute({ type: "planStop", epoch: map.plan.epoch, state: "done" });
     const text = `Objects and files have been converted to ${formatTarget(map)}.`;
@@ -185,6 +185,12 @@ export class PlanJob implements Job {
     this.#session = { session, closers };
     return session;
   }
+}
+
+function describeState({ osds }: OsdMap, { waitsFor, estimate }: Observation): string {
+  const isShort = osds.values().some(({ fullness }) => ["backfillfull", "full"].includes(fullness));
+  const state = waitsFor ? `waiting for ${waitsFor}` : estimate.label;
+  return [isShort ? "slowed down by full disks" : "", state].filter(Boolean).join(", ");
 }
 
 function findObstacle({ plan, pools, lostPgs }: PlannedMap): string | undefined {

@@ -111,7 +111,7 @@ async function explainEntry(
   { kind, subject, pool }: { kind: OwnerKind; subject: string; pool: PoolId },
 ): Promise<string> {
   if ((await readRegistrations(session.client, "gateway")).size === 0) return "a running gateway";
-  if (kind === "i") return `the upload of ${subject} to end`;
+  if (kind === "i") return `the upload of ${subject} to end, or to expire after 20 idle minutes`;
   if (kind === "p") return `the multipart upload of ${subject} to be completed or aborted`;
   if (kind !== "x") return `a gateway to convert ${subject}; see kelp health if this lasts`;
   if (findPoolProblem(map, pool, { ignoresFullness: true }) === undefined)

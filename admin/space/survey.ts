@@ -89,7 +89,9 @@ export function surveyCluster(
     .flatMap(({ pool, storedBytes }) => describePool(map, pool, storedBytes) ?? []);
   const caveats = [
     osds.some(({ isUp }) => !isUp) &&
-      "Some OSDs are down. The plan assumes that they return; kelp status shows what may fail now.",
+      "Some OSDs are down. The plan assumes that they return; if they are lost for good, name them after --remove.",
+    df.rows.some(({ isUp, reweight }) => !isUp && reweight === 0) &&
+      "Some OSDs are down and out, and the plan does not count them. If they will return, wait for that.",
     sharedRatio < 1 &&
       "Some OSDs share a file system. The plan treats each as a disk of its own, with a part of that space.",
     osds.some(hasCustomWeight) &&

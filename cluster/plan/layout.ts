@@ -35,6 +35,10 @@ export const sizeOf = ({ k, m }: Coding): number => k + m;
 export const hasSameCoding = (left: Coding, right: Coding): boolean =>
   left.k === right.k && (left.k === 1 || left.m === right.m);
 
+/** The inverse of `parseCoding`. The number of replicas is not a choice, but follows the hardware. */
+export const formatCoding = (coding: Coding): string =>
+  coding.k === 1 ? "replicas" : formatProfile(coding);
+
 /** Parses "replicas" or a profile. Throws a usage error. */
 export function parseCoding(text: string): Coding {
   const coding = text === "replicas" ? { k: 1, m: 0 } : parseProfile(text);

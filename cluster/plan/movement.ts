@@ -52,7 +52,9 @@ export function estimateMovement({ before, after, stored, layout, converts }: Ch
   let isPlaced = true;
   for (const data of stored) {
     const isConverted = converts && data.isConvertible && !hasSameCoding(data.layout, layout);
-    const kept = followHardware(data, before, after);
+    // A pool with a fixed number of replicas keeps working with fewer, whatever the layout of the others.
+    const fewer = data.layout.k === 1 ? adaptLayout(after, data.layout) : undefined;
+    const kept = followHardware(data, before, after) ?? fewer;
     const target = isConverted ? layout : kept;
     isPlaced &&= target !== undefined || data.bytes === 0;
     if (target === undefined || data.bytes === 0) continue;

@@ -17,6 +17,8 @@ import {
   GATEWAY_APPLICATION,
 } from "../../cluster/map/pool-info.ts";
 import { countSpareHosts } from "../../cluster/map/tolerance.ts";
+import { WEIGHT_ONE } from "../../crush/map/weight.ts";
+import { withReweights } from "../edit/osd-edits.ts";
 import type { PgReports } from "./command-context.ts";
 
 /** PGs checked per pool. Placement is pseudo-random, so the first seeds are a fair sample. */
@@ -127,12 +129,19 @@ export function describeProtectionLoss(
   to: PoolId,
   survivor: "data" | "writes",
 ): string | undefined {
-  for (const unit of ["disk", "host"] as const) {
-    const before = countTolerated(map, from, survivor, unit);
+  // An API admin can take OSDs out for a while, so `from` counts as it is once they have returned.
+  const allIn = withReweights(
+    map,
+    Array.from(map.osds.keys(), (osd) => [osd, WEIGHT_ONE]),
+  );
+  const losses = (["disk", "host"] as const).flatMap((unit) => {
+    const before = Math.max(
+      ...[map, allIn].map((each) => countTolerated(each, from, survivor, unit)),
+    );
     const after = countTolerated(map, to, survivor, unit);
-    if (after < before) return `${formatQuantity(after, unit)} instead of ${before}`;
-  }
-  return undefined;
+    return after < before ? `${formatQuantity(after, unit)} instead of ${before}` : [];
+  });
+  return losses.length > 0 ? losses.join(", and ") : undefined;
 }
 
 /** Returns how many disks or hosts can be lost at once, in the worst case. */

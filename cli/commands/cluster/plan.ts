@@ -7,7 +7,7 @@ import { describePlanProgress } from "../../../admin/view/plan-progress.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import type { PlanProgress } from "../../../cluster/coordination/plan-progress.ts";
 import { type HardwareChange, HOST_SYNTAX } from "../../../cluster/plan/inventory.ts";
-import { formatLayout, hasSameCoding, parseCoding } from "../../../cluster/plan/layout.ts";
+import { formatCoding, hasSameCoding, parseCoding } from "../../../cluster/plan/layout.ts";
 import { createPlan, type Option } from "../../../cluster/plan/plan.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
@@ -62,7 +62,8 @@ export function registerPlan(program: Command): void {
       const text = pause
         ? `${describePlanProgress(result.conversion)}. Resume it with kelp plan --apply.`
         : `Converting to ${result.conversion.layout} in the background. Follow it with kelp watch.`;
-      await printLine(flags, result, text);
+      const next = "\nOnce it is done, remove the hardware with kelp host rm or kelp disk rm.";
+      await printLine(flags, result, remove.length > 0 ? text + next : text);
     });
 }
 
@@ -100,7 +101,7 @@ function adviseNextStep(
   { add, remove }: HardwareChange,
   conversion: PlanProgress | undefined,
 ): string[] {
-  const name = layout.k === 1 ? "replicas" : formatLayout(layout);
+  const name = formatCoding(layout);
   if (movement === undefined)
     return layout.k === 1 ? [] : [`To use ${name}, add --erasure ${name} to kelp bootstrap.`];
   if (isCurrent) return conversion?.isPaused ? ["To resume it, run kelp plan --apply."] : [];

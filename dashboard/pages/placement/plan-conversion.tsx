@@ -1,7 +1,7 @@
 /** Applies a layout, and shows the progress of the conversion. */
 import type { ClusterSurvey } from "../../../admin/space/survey.ts";
 import { describePlanProgress } from "../../../admin/view/plan-progress.ts";
-import { formatLayout } from "../../../cluster/plan/layout.ts";
+import { formatCoding, formatLayout } from "../../../cluster/plan/layout.ts";
 import type { Option, Plan } from "../../../cluster/plan/plan.ts";
 import { describeMovement } from "../../../cluster/plan/plan-text.ts";
 import { live } from "../../client/live.ts";
@@ -48,7 +48,7 @@ export function ApplyButton(props: ApplyProps) {
 function ApplyDialog(props: ApplyProps & { readonly onClose: () => void }) {
   const { option, plan, survey, remove, onClose } = props;
   const name = formatLayout(option.layout);
-  const input = { layout: option.layout.k === 1 ? "replicas" : name, remove };
+  const input = { layout: formatCoding(option.layout), remove };
   return (
     <FormDialog
       title={`Convert objects and files to ${name}`}

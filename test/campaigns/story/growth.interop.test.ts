@@ -14,7 +14,6 @@ import { Site, WAIT } from "./site.ts";
 
 const root = useTemporaryDirectory(beforeEach);
 const onCleanup = useCleanup();
-/** A pool with data spreads only five minutes after the last host has joined. */
 const LONG_WAIT = { timeout: 900_000, interval: 5_000 };
 const APPLY_COMMAND = /kelp plan [\w +-]*--apply[\w +-]*/;
 
@@ -93,10 +92,10 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60 * 60_000 }, ()
         await server.powerOn();
         await site.follow(server, "apt install ./kelp_*.deb");
       };
-      const addServers = async (servers: readonly Server[]) => {
+      const addServers = async (servers: readonly Server[], options = "") => {
         for (const server of servers) {
           await install(server);
-          const [token] = /kelp1_\S+/.exec(await kelp(site, "host add")) ?? [];
+          const [token] = /kelp1_\S+/.exec(await kelp(site, `host add ${options}`)) ?? [];
           await server.run(`kelp join ${token} --disk /mnt/disk*`);
         }
         await site.resume(`the join of ${servers.map(({ name }) => name)}`);
@@ -119,7 +118,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60 * 60_000 }, ()
       await expectOnlyTargetsUsed(site);
       await reboot(site, host3);
 
-      await addServers(extras);
+      await addServers(extras, "--roles osd");
       await applyAdvice(site, await kelp(site, "plan"));
       await expectOnlyTargetsUsed(site);
 

@@ -10,7 +10,7 @@ import type { PgReport } from "../../../controller/commands/command-context.ts";
 import { published } from "../../cluster/map/osd-map-fixture.ts";
 import { withOsd } from "../stats/stats-fixture.ts";
 import { buildErasureMap, POOL, set } from "./erasure-fixture.ts";
-import { cleanReports, makeContext, pg, runCommand, runRejected } from "./fixture.ts";
+import { cleanReports, makeContext, osds, pg, runCommand, runRejected } from "./fixture.ts";
 
 /** Three hosts, whose default pool stops accepting writes without one of them. */
 const MAP = buildErasureMap("2+2", [2, 2, 2], { name: "gateway.data", application: "s3" });
@@ -48,6 +48,15 @@ describe("applying", () => {
     ["replicas", "3+3"],
   ])("needs a confirmation to go from %s to %s, which survives less", (from, to) => {
     expect(runRejected(apply(MAP, from), toApply(to, false)).code).toBe("UNCONFIRMED");
+  });
+
+  test("compares with what the present layout survives once its OSDs have returned", () => {
+    const degraded = runCommand(
+      apply(MAP, "3+3"),
+      { type: "osdOut", osds: osds(0) },
+      { force: true },
+    ).map;
+    expect(runRejected(degraded, toApply("2+2", false)).code).toBe("UNCONFIRMED");
   });
 
   test("also compares the layout with the other pools from which data moves", () => {

@@ -159,3 +159,30 @@ export async function convertFullCluster(world: World): Promise<void> {
   await time.wait(10_000);
   await cluster.expectIntact();
 }
+
+/** After the loss of a host, 3+3 has one fragment to spare. A narrower layout survives two disks again. */
+export async function loseHost(world: World): Promise<void> {
+  const cluster = await PlannedCluster.start(world);
+  const { site, time } = world;
+  await cluster.apply("3+3");
+  await cluster.waitUntilDone();
+  for (const [index, { host }] of site.disks.entries())
+    if (host === "host2") await site.osds[index]?.kill();
+  await time.wait(30_000);
+  const refusal = await cluster.apply("2+2").catch((error: unknown) => error);
+  check(isOperationError(refusal, "REJECTED"), "a plan counts on OSDs that are down");
+  await cluster.apply("2+2", ["host2"]);
+  await cluster.work();
+  await cluster.waitUntilDone();
+  await cluster.expectConverted();
+  const { status } = await site.withContext((context) =>
+    context.request({ type: "queryStatus" }, "status"),
+  );
+  const { degraded } = assertDefined(
+    (await cluster.readPools()).get("objects.2-2"),
+    "the new pool",
+  );
+  world.trace(`tolerance: ${JSON.stringify(status.tolerance)}`);
+  check(degraded === 0 && Number(status.tolerance?.data.disks) > 0, "redundancy is not restored");
+  await cluster.expectIntact();
+}

@@ -111,12 +111,14 @@ export class PlannedCluster {
     if (parseTarget(subject.target).kind === "bucket") this.uploadedBytes += bytes;
   }
 
-  async apply(layout: string): Promise<void> {
+  async apply(layout: string, remove: readonly string[] = []): Promise<void> {
     this.world.trace(`=== apply ${layout}`);
-    const text = `${Math.ceil(pgsPerOsd(await this.readMap(), NEW_PG_FRAGMENTS))}`;
+    // Without a host, the same PGs are on fewer OSDs.
+    const perOsd = pgsPerOsd(await this.readMap(), NEW_PG_FRAGMENTS) * (1 + remove.length / 2);
+    const text = `${Math.ceil(perOsd)}`;
     await this.world.site.run(setSetting, { who: "global", name: "pgs-per-osd-max", text });
     await this.world.time.wait(100);
-    await this.world.site.run(applyPlan, { layout });
+    await this.world.site.run(applyPlan, { layout, remove });
     this.world.count("plans");
   }
 

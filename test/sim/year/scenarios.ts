@@ -1,7 +1,7 @@
 /** The year as scenarios of the simulator: whole runs, and single events that are short enough for CI. */
 import "./preload.ts";
 import type { Scenario, Simulation } from "../engine/simulation.ts";
-import { convertFullCluster, retireFormerPools } from "./plan-stories.ts";
+import { convertFullCluster, loseHost, retireFormerPools } from "./plan-stories.ts";
 import { interruptPlans } from "./plans.ts";
 import { restoreWithoutRoom } from "./restore-without-room.ts";
 import { Violation } from "./violation.ts";
@@ -30,6 +30,7 @@ export const YEAR_SCENARIOS: readonly Scenario[] = [
     interruptPlans,
   ),
   toScenario("plan-retirement", "the removal of former pools", retireFormerPools),
+  toScenario("plan-lost-host", "a plan that restores redundancy without a host", loseHost),
   toScenario("plan-full", "the conversion of a full cluster", convertFullCluster),
 ];
 

@@ -47,6 +47,14 @@ export const PLAN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: COMMANDS, title: "which survives less" },
   },
   {
+    name: "plans/compares-with-degraded-pool",
+    invariant: "A5: taking an OSD out does not lower the bar for a conversion.",
+    file: "controller/commands/pool-hazards.ts",
+    find: "[map, allIn].map(",
+    replace: "[map, allIn].slice(0, 1).map(",
+    killedBy: { test: COMMANDS, title: "once its OSDs have returned" },
+  },
+  {
     name: "plans/api-lowers-protection",
     invariant: "A5: the admin API cannot apply a plan that survives less than any of its sources.",
     file: "admin/plan/operations.ts",
