@@ -6816,7 +6816,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     post:
-      summary: Convert all objects and files to a layout, or resume that
+      summary: Convert all objects and files to a layout, or resume a paused conversion
       requestBody:
         required: false
         content:
@@ -10243,10 +10243,18 @@ paths:
                         - k
                         - m
                       additionalProperties: false
+                    sources:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      maxItems: 1024
                     confirm:
                       type: boolean
                   required:
                     - type
+                    - sources
                     - confirm
                 - type: object
                   additionalProperties: false
@@ -10259,12 +10267,15 @@ paths:
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
-                    isDone:
-                      type: boolean
+                    state:
+                      type: string
+                      enum:
+                        - paused
+                        - done
                   required:
                     - type
                     - epoch
-                    - isDone
+                    - state
                 - type: object
                   additionalProperties: false
                   properties:
@@ -11388,10 +11399,18 @@ paths:
                         - k
                         - m
                       additionalProperties: false
+                    sources:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      maxItems: 1024
                     confirm:
                       type: boolean
                   required:
                     - type
+                    - sources
                     - confirm
                 - type: object
                   additionalProperties: false
@@ -11404,12 +11423,15 @@ paths:
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
-                    isDone:
-                      type: boolean
+                    state:
+                      type: string
+                      enum:
+                        - paused
+                        - done
                   required:
                     - type
                     - epoch
-                    - isDone
+                    - state
                 - type: object
                   additionalProperties: false
                   properties:
