@@ -113,7 +113,7 @@ async function explainEntry(
   if ((await readRegistrations(session.client, "gateway")).size === 0) return "a running gateway";
   if (kind === "i") return `the upload of ${subject} to end, or to expire after 20 idle minutes`;
   if (kind === "p") return `the multipart upload of ${subject} to be completed or aborted`;
-  if (kind !== "x") return `a gateway to convert ${subject}; see kelp health if this lasts`;
+  if (kind !== "x") return `a gateway to convert ${subject}; if this lasts, see kelp health`;
   if (findPoolProblem(map, pool, { ignoresFullness: true }) === undefined)
     return "garbage collection to delete the old copies";
   const name = map.poolSettings.get(pool)?.name;
