@@ -143,6 +143,8 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "data.loss.refill": "check --refill --yes",
   "data.repair": "check --repair --yes",
   "fs.remove": "fs rm one --yes",
+  "plan.apply": "plan --apply --layout replicas --yes",
+  "plan.pause": ["plan --pause", { undo: "plan --apply --yes" }],
   "host.maintenance.enter": [ENTER, { refusal: 403 }],
   "host.maintenance.exit": ["host maintenance exit HOST", { undo: ENTER }],
   "osd.control": "osd start 0",
