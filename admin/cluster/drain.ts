@@ -51,7 +51,7 @@ export interface DrainPreview {
 export async function previewDrain(context: OperationContext, drain: Drain): Promise<DrainPreview> {
   const map = await context.map();
   const preview = controllerChecksDrains(map)
-    ? await previewChecked(context, drain)
+    ? await previewChecked(context, map, drain)
     : await previewUnchecked(context, map, drain);
   const { fullest, bytes } = preview.impact;
   // The controller estimates the space from weights, whereas a preview maps every PG.
@@ -65,13 +65,18 @@ export async function previewDrain(context: OperationContext, drain: Drain): Pro
 
 const controllerChecksDrains = ({ features }: OsdMap) => features.has("release-0-4");
 
-async function previewChecked(context: OperationContext, drain: Drain): Promise<DrainPreview> {
+async function previewChecked(
+  context: OperationContext,
+  map: OsdMap,
+  drain: Drain,
+): Promise<DrainPreview> {
   const { osds, reduceRedundancy } = drain;
   const command = { type: "osdDrain", osds, reduceRedundancy } as const;
   try {
     return { command, impact: await context.preview({ commands: [command] }) };
   } catch (error) {
-    if (!isOperationError(error, "UNCONFIRMED")) throw nameSubject(error, drain);
+    if (!isOperationError(error, "UNCONFIRMED"))
+      throw explainRefusal(nameSubject(error, drain), map, drain);
     requireCli(context, `drain ${drain.subject}, because that lowers the redundancy of a pool`);
     const confirmed = { ...command, confirm: true };
     const impact = await context.preview({ commands: [confirmed] });
@@ -101,6 +106,17 @@ function nameSubject(error: unknown, { subject }: Drain): unknown {
   if (!isOperationError(error) || error.reason !== "UNSAFE") return error;
   const { code, message, reason } = error;
   return new OperationError(code, `cannot drain ${subject}: ${message}`, { reason });
+}
+
+/** Replacing a dead host keeps the redundancy, so that comes before the controller's remedy. */
+function explainRefusal(error: unknown, map: OsdMap, { subject, osds }: Drain): unknown {
+  const host = /^host (.+)/.exec(subject)?.[1];
+  const isDead = host !== undefined && osds.every((osd) => !map.osds.get(osd)?.up);
+  if (!isDead || !isOperationError(error) || error.reason !== "UNSAFE") return error;
+  const [problem, ...remedy] = error.message.split("\n");
+  const advice = `  If another machine takes its place, run kelp host replace ${host} instead.`;
+  const message = [problem, advice, ...remedy].join("\n");
+  return new OperationError(error.code, message, { reason: error.reason });
 }
 
 /** Throws UNCONFIRMED if pools must change, unless the caller accepts that. */

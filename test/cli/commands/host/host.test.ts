@@ -62,7 +62,7 @@ describe("drain", () => {
     await kelp.out("osd", "down", "3");
     expect(await run("drain h3")).toMatchObject({
       exitCode: 3,
-      err: expect.stringMatching(/ 8 PGs .*kelp host replace h3/s),
+      err: expect.stringMatching(/"images".*kelp host replace h3/s),
     });
   });
 
