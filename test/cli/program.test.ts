@@ -194,7 +194,6 @@ describe("conventions", async () => {
         "config",
         "crush rule",
         "gateway class",
-        "host",
         "host token",
         "monitor",
         "object",

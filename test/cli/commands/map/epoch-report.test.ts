@@ -117,6 +117,12 @@ const FULL: OsdMap = {
   poolScaling: new Map([[PG.pool, { pgNumTarget: 8, autoscale: true }]]),
   slowOsds: new Set([osdId(1)]),
   maintenance: new Set(["h0"]),
+  plan: {
+    epoch: epoch(7),
+    state: "running",
+    objectPool: PG.pool,
+    removablePools: new Map([[PG.pool, "open"]]),
+  },
   blocklist: new Map([["10.0.0.1:1", 99]]),
 };
 
