@@ -148,12 +148,16 @@ export async function convertFullCluster(world: World): Promise<void> {
   const movedBytes = (await bytesIn("objects.4-2")) + (await bytesIn("files.4-2"));
   check(movedBytes === 0, "a paused plan converts data");
 
+  const rawBytesBefore = cluster.rawBytes;
   await site.run(applyPlan, {});
   await time.wait(20_000);
   check((await bytesIn("objects.4-2")) < 4 * MIB, "copies fill the last space of the disks");
   await cluster.waitUntilDone(150);
   for (let step = 0; step < 4; step++) await cluster.step();
-  check(site.usedRatio < 0.93, `the disks are still ${Math.round(100 * site.usedRatio)} % full`);
+  // 4+2 saves one and a half times the data. The disks differ in how much of it they had.
+  const freedBytes = rawBytesBefore - cluster.rawBytes;
+  check(freedBytes > cluster.uploadedBytes, `the conversion frees only ${freedBytes} bytes`);
+  check(site.usedRatio < 0.945, `the disks are still ${Math.round(100 * site.usedRatio)} % full`);
   check((await bytesIn("gateway.data")) === OBJECT_BYTES, "an operator's class has moved");
   for (const disk of site.disks) disk.foreignBytes = 0;
   await time.wait(10_000);
