@@ -37,6 +37,8 @@ const OBSTACLE_CODES = [
 export interface Drain {
   /** "host h3" or "osd.3". */
   readonly subject: string;
+  /** Set if a whole host is drained. */
+  readonly host?: string;
   readonly osds: readonly OsdId[];
   readonly reduceRedundancy?: boolean | undefined;
 }
@@ -109,8 +111,7 @@ function nameSubject(error: unknown, { subject }: Drain): unknown {
 }
 
 /** Replacing a dead host keeps the redundancy, so that comes before the controller's remedy. */
-function explainRefusal(error: unknown, map: OsdMap, { subject, osds }: Drain): unknown {
-  const host = /^host (.+)/.exec(subject)?.[1];
+function explainRefusal(error: unknown, map: OsdMap, { host, osds }: Drain): unknown {
   const isDead = host !== undefined && osds.every((osd) => !map.osds.get(osd)?.up);
   if (!isDead || !isOperationError(error) || error.reason !== "UNSAFE") return error;
   const [problem, ...remedy] = error.message.split("\n");

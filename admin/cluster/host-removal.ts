@@ -103,7 +103,7 @@ async function planRemoval(
   let drain: RemovalPlan["drain"];
   if (osds.length > 0) {
     const settleMs = Math.min(timeoutMs, SETTLE_TIMEOUT_MS);
-    const request = { subject: `host ${name}`, osds, reduceRedundancy };
+    const request = { subject: `host ${name}`, host: name, osds, reduceRedundancy };
     drain = { ...request, preview: await previewDrain(context, request) };
     if (agent === undefined) await requireDataElsewhere(context, name, osds, settleMs);
     else await requireDrained(context, name, osds);

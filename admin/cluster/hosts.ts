@@ -209,12 +209,12 @@ export const drainHost = defineOperation({
   output: json.object({ host: text, osds: json.array(count) }),
   async run(context, { host, reduceRedundancy }) {
     const osds = await requireOsds(context, host);
-    await startDrain(context, { subject: `host ${host}`, osds, reduceRedundancy });
+    await startDrain(context, { subject: `host ${host}`, host, osds, reduceRedundancy });
     return { host, osds };
   },
   async dryRun(context, { host, reduceRedundancy }) {
     const osds = await requireOsds(context, host);
-    return (await previewDrain(context, { subject: `host ${host}`, osds, reduceRedundancy }))
+    return (await previewDrain(context, { subject: `host ${host}`, host, osds, reduceRedundancy }))
       .impact;
   },
   audit: ({ host }) => `started draining host ${host}`,

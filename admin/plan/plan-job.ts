@@ -177,7 +177,12 @@ export class PlanJob implements Job {
     const { coordinator, client, keyring, machine, log, name: label } = this.#context;
     const closers: (() => Promise<void>)[] = [];
     const session: Session = {
-      ...{ coordinator, client, keyring, machine, log, label },
+      coordinator,
+      client,
+      keyring,
+      machine,
+      log,
+      label,
       // A failed connection must not end the controller. The next run opens another.
       fail: () => this.stop(),
       onClose: (close) => void closers.push(close),
@@ -209,11 +214,14 @@ async function retirePools(context: OperationContext, map: PlannedMap, isSecondS
   const reasons: (string | undefined)[] = [];
   for (const [pool, { name, nodelete }] of map.poolSettings) {
     if (!isFormerPool(map, pool) || classPools.has(name)) continue;
-    if (map.plan.removablePools.has(pool) && !nodelete)
+    if (map.plan.removablePools.has(pool) && !nodelete) {
       reasons.push(await retirePool(context, map, pool));
+      continue;
+    }
     // A search can miss a version that changes meanwhile. What two searches miss is an orphan.
-    else if (!isSecondSearch && !(await isPoolEmpty(context, map, pool)))
-      reasons.push(`another search for the last objects of pool ${name}`);
+    if (isSecondSearch) continue;
+    const isEmpty = await isPoolEmpty(context, map, pool);
+    if (!isEmpty) reasons.push(`another search for the last objects of pool ${name}`);
   }
   return reasons.find(Boolean);
 }

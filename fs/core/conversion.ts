@@ -218,9 +218,9 @@ export class Conversion {
   /** Converts the next batch of files. Returns false if the pass has ended or is paused. */
   async #continuePass(signal: AbortSignal): Promise<boolean> {
     const { conversion } = this.#store.counters;
-    this.#isPassPaused = false;
-    if (conversion === undefined || conversion.nextIno === END_KEY || this.#checkPause())
-      return false;
+    const hasPass = conversion !== undefined && conversion.nextIno !== END_KEY;
+    this.#isPassPaused = hasPass && this.#options.bulkPool.isPaused;
+    if (!hasPass || this.#isPassPaused) return false;
     const from = findNextIno(this.#store.listShards(), conversion.nextIno);
     const inos =
       from === END_KEY ? [] : await this.#store.transact((each) => listLargeFiles(each, from));
@@ -241,14 +241,10 @@ export class Conversion {
     return true;
   }
 
-  #checkPause(): boolean {
-    this.#isPassPaused ||= this.#options.bulkPool.isPaused;
-    return this.#isPassPaused;
-  }
-
   async *#searchUntilPause(ino: number, signal: AbortSignal): AsyncGenerator<number> {
     for await (const index of this.#searchFile(ino, signal)) {
-      if (this.#checkPause()) return;
+      this.#isPassPaused ||= this.#options.bulkPool.isPaused;
+      if (this.#isPassPaused) return;
       yield index;
     }
   }

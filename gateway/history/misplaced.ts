@@ -25,9 +25,10 @@ export interface PlanPools {
 export function isMisplaced(planPools: PlanPools, pool: PoolId, storageClass?: string): boolean {
   const { targetPool, formerPools, classPools } = planPools;
   if (pool === targetPool) return false;
-  if (storageClass === undefined)
-    return formerPools.has(pool) && !classPools.values().some((each) => each === pool);
-  if (classPools.has(storageClass)) return isMisplaced(planPools, pool);
+  if (storageClass === undefined || classPools.has(storageClass)) {
+    const isClassPool = classPools.values().some((each) => each === pool);
+    return formerPools.has(pool) && !isClassPool;
+  }
   return BUILT_IN_CLASSES.includes(storageClass) || formerPools.has(pool);
 }
 

@@ -72,8 +72,10 @@ interface Pass {
   movedCount: number;
 }
 
-/** No version can move at present. Without a message, that needs no attention. */
+/** Ends a slice. The next one repeats the unfinished page. */
 class Interruption extends Error {}
+/** An interruption that the operator must hear about. */
+class TargetUnavailable extends Interruption {}
 
 export class PlanConversion {
   readonly #options: PlanConversionOptions;
@@ -101,7 +103,7 @@ export class PlanConversion {
       this.#allowanceBytes = (await this.#measureAllowance(map, planPools)) / share.count;
       await this.#continuePass(this.#pass, signal).catch((error: unknown) => {
         if (!(error instanceof Interruption)) throw error;
-        if (error.message !== "") alerts.raise("TRANSITION_FAILED", error.message);
+        if (error instanceof TargetUnavailable) alerts.raise("TRANSITION_FAILED", error.message);
       });
     }
     const [failures] = [...(this.#pass?.failures.all ?? []), ...this.#failures.all];
@@ -213,7 +215,7 @@ export class PlanConversion {
     const ignoresFullness = freesSpace(map, source, target);
     const problem = findPoolProblem(map, target, { ignoresFullness });
     if (problem === undefined) return map;
-    throw new Interruption(`the plan cannot write its copies: ${problem}`);
+    throw new TargetUnavailable(`the plan cannot write its copies: ${problem}`);
   }
 
   /** Returns false if the copy must wait for garbage collection. */

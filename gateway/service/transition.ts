@@ -134,7 +134,10 @@ class Transition {
     const { gateway, pace, findPoolProblem } = this.#options;
     const { version, stored, storageClass } = this.#plan;
     return copySegment(gateway.stripes, this.#copier, {
-      ...{ version, stored, segment, pool: this.#pool },
+      version,
+      stored,
+      segment,
+      pool: this.#pool,
       beforeWindow: async () => {
         await pace();
         const problem = findPoolProblem(this.#pool);
