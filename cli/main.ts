@@ -7,8 +7,7 @@ import { fstatSync, writeFileSync } from "node:fs";
 import { OperationError } from "../cluster/base/operation-error.ts";
 import { RELEASE } from "../cluster/map/release.ts";
 import { describeFailure } from "./args/errors.ts";
-import { isInteractive, readAnswer } from "./args/prompt.ts";
-import { wrapHanging } from "./output/text.ts";
+import { isInteractive, wrapHanging } from "./output/text.ts";
 import { runProgram } from "./program.ts";
 
 function fail(error: unknown): void {
@@ -46,6 +45,7 @@ process.once("uncaughtException", (error) => {
 
 /** Asks on the terminal. Ctrl-D counts as no. */
 async function ask(consequence: string): Promise<boolean> {
+  const { readAnswer } = await import("./args/prompt.ts");
   for (const line of `kelp: ${consequence}`.split("\n"))
     process.stderr.write(`${wrapHanging(line, process.stderr.columns || 80)}\n`);
   return /^y(?:es)?$/i.test((await readAnswer("Proceed? [y/N] ")) ?? "");

@@ -1,11 +1,8 @@
 /** Questions on the terminal. They go to standard error, so that the output can be redirected. */
-import { isatty } from "node:tty";
-
-export const isInteractive = (): boolean => isatty(0) && isatty(2);
+import { createInterface } from "node:readline";
 
 /** Returns the line that the user types, without surrounding spaces, or undefined after Ctrl-D. */
 export async function readAnswer(prompt: string): Promise<string | undefined> {
-  const { createInterface } = await import("node:readline");
   process.stderr.write(prompt);
   const lines = createInterface({ input: process.stdin });
   const { value, done } = await lines[Symbol.asyncIterator]().next();

@@ -1,4 +1,5 @@
 /** Colors, wrapping and truncation of terminal text. */
+import { isatty } from "node:tty";
 import { styleText } from "node:util";
 import { sanitize } from "../../cluster/base/format.ts";
 
@@ -22,6 +23,9 @@ const withColor: Paint = (style, text) => styleText(STYLES[style], text, { valid
 export interface Screen {
   readonly isTTY?: boolean;
 }
+
+/** Returns whether a question on standard error can be seen and answered. */
+export const isInteractive = (): boolean => isatty(0) && isatty(2);
 
 /** Disables color if NO_COLOR is set and not empty (https://no-color.org). */
 export function paintFor(screen: Screen, env: Readonly<Record<string, string | undefined>>): Paint {

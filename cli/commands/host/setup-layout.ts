@@ -8,9 +8,10 @@ import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
 import { formatLayout } from "../../../cluster/plan/layout.ts";
 import { createPlan, type Plan } from "../../../cluster/plan/plan.ts";
 import { describeInventory } from "../../../cluster/plan/plan-text.ts";
-import { isInteractive, readAnswer } from "../../args/prompt.ts";
+import { readAnswer } from "../../args/prompt.ts";
 import type { ConfirmFlags } from "../../args/subcommand.ts";
 import { formatLayoutTable } from "../../output/layout-table.ts";
+import { isInteractive } from "../../output/text.ts";
 
 const REPLICAS = "replicas";
 const EXPLANATION = `
