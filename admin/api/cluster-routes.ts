@@ -11,7 +11,7 @@ import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { encodeBinary } from "../../crush/format/binary.ts";
 import { changeMap } from "../cluster/cluster.ts";
 import { runDemoAction } from "../cluster/demo.ts";
-import { addOsd, controlOsd, removeOsd, requireOsd } from "../cluster/osds.ts";
+import { addOsd, controlOsd, drainOsd, removeOsd, requireOsd } from "../cluster/osds.ts";
 import { replaceOsd } from "../cluster/replace-osd.ts";
 import { previewOperation, runOperation } from "../core/operation.ts";
 import { readHealth } from "../incidents/operations.ts";
@@ -143,6 +143,12 @@ export const CLUSTER_ROUTES = {
       const { osd } = requireOsd(await context.map(), Number(input.osd));
       return await runOperation(contextOf(request), removeOsd, { osd });
     },
+  }),
+  "PUT /osds/:osd/drain": defineRoute({
+    ...describeOperation(drainOsd),
+    input: { osd: osdParameter },
+    handle: ({ osd }, { contextOf, request }) =>
+      runOperation(contextOf(request), drainOsd, { osd: Number(osd) }),
   }),
   "POST /osds/:osd/replace": defineRoute({
     ...describeOperation(replaceOsd),

@@ -11,12 +11,13 @@ import {
   OperationError,
 } from "../../cluster/base/operation-error.ts";
 import { DEFAULT_REWEIGHT } from "../../cluster/map/osd-info.ts";
-import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { MapFlag, OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";
 import { isOsd } from "../../cluster/map/placement.ts";
 import type { Command, CommandOf, Impact } from "../../cluster/message/command.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
+import { ACCEPT_REDUCTION, ADD_HARDWARE } from "../../controller/commands/drain.ts";
 import type { OperationContext } from "../core/context.ts";
 import { requireCli } from "../core/safeguards.ts";
 import { applyMapChange, withReplaceLock } from "./map-change.ts";
@@ -33,6 +34,7 @@ const OBSTACLE_CODES = [
   "OSDMAP_FLAGS",
   "OSD_DOWN",
 ];
+const OBSTACLE_FLAGS: readonly MapFlag[] = ["nobackfill", "norebalance", "norecover"];
 
 export interface Drain {
   /** "host h3" or "osd.3". */
@@ -77,8 +79,7 @@ async function previewChecked(
   try {
     return { command, impact: await context.preview({ commands: [command] }) };
   } catch (error) {
-    if (!isOperationError(error, "UNCONFIRMED"))
-      throw explainRefusal(nameSubject(error, drain), map, drain);
+    if (!isOperationError(error, "UNCONFIRMED")) throw explainRefusal(error, map, drain);
     requireCli(context, `drain ${drain.subject}, because that lowers the redundancy of a pool`);
     const confirmed = { ...command, confirm: true };
     const impact = await context.preview({ commands: [confirmed] });
@@ -90,55 +91,53 @@ async function previewChecked(
 async function previewUnchecked(
   context: OperationContext,
   map: OsdMap,
-  { subject, osds, reduceRedundancy }: Drain,
+  drain: Drain,
 ): Promise<DrainPreview> {
-  const willShrink = (pool: PoolId) => reduceRedundancy && map.automaticPools.get(pool);
-  const pool = listUndrainablePools(map, osds).find((each) => !willShrink(each));
+  const { osds, reduceRedundancy } = drain;
+  const canShrink = (pool: PoolId) => map.automaticPools.get(pool) === true;
+  const pools = listUndrainablePools(map, osds);
+  const pool = pools.find((each) => !canShrink(each)) ?? (reduceRedundancy ? undefined : pools[0]);
   if (pool !== undefined) {
-    const problem = `cannot drain ${subject}: pool "${map.poolSettings.get(pool)?.name}" would have too few hosts or disks`;
-    const hint = "Finish the upgrade first; kelp versions shows what remains.";
-    throw errorWithHint("REJECTED", problem, hint);
+    const problem = `pool "${map.poolSettings.get(pool)?.name}" would have too few hosts or disks`;
+    const remedy = canShrink(pool) ? ACCEPT_REDUCTION : ADD_HARDWARE;
+    const refusal = new OperationError("REJECTED", `${problem}\n  ${remedy}`, { reason: "UNSAFE" });
+    throw explainRefusal(refusal, map, drain);
   }
   const command = { type: "osdOut", osds, reduceRedundancy } as const;
   return { command, impact: await context.preview({ commands: [command] }) };
 }
 
-/** Prefixes a refusal of the controller with what was to be drained. */
-function nameSubject(error: unknown, { subject }: Drain): unknown {
+/** Names what was to be drained. Replacing a dead host keeps the redundancy, so that is advised first. */
+function explainRefusal(error: unknown, map: OsdMap, { subject, host, osds }: Drain): unknown {
   if (!isOperationError(error) || error.reason !== "UNSAFE") return error;
-  const { code, message, reason } = error;
-  return new OperationError(code, `cannot drain ${subject}: ${message}`, { reason });
-}
-
-/** Replacing a dead host keeps the redundancy, so that comes before the controller's remedy. */
-function explainRefusal(error: unknown, map: OsdMap, { host, osds }: Drain): unknown {
-  const isDead = host !== undefined && osds.every((osd) => !map.osds.get(osd)?.up);
-  if (!isDead || !isOperationError(error) || error.reason !== "UNSAFE") return error;
-  const [problem, ...remedy] = error.message.split("\n");
-  const advice = `  If another machine takes its place, run kelp host replace ${host} instead.`;
-  const message = [problem, advice, ...remedy].join("\n");
+  const [problem, ...remedies] = error.message.split("\n");
+  if (host !== undefined && osds.every((osd) => !map.osds.get(osd)?.up))
+    remedies.unshift(
+      `  If another machine takes its place, run kelp host replace ${host} instead.`,
+    );
+  const message = [`cannot drain ${subject}: ${problem}`, ...remedies].join("\n");
   return new OperationError(error.code, message, { reason: error.reason });
 }
 
 /** Throws UNCONFIRMED if pools must change, unless the caller accepts that. */
 export function confirmDrain({ caller }: OperationContext, drain: Drain, { impact }: DrainPreview) {
   if (impact.confirmation !== undefined)
-    caller.confirm?.(`without ${drain.subject}, ${impact.confirmation}`);
+    caller.confirm?.(`without ${drain.subject}, ${impact.confirmation}`, impact.confirmation);
 }
 
 /** Marks the OSDs out, and returns without waiting. Can be repeated. */
 export async function startDrain(context: OperationContext, drain: Drain): Promise<void> {
+  const map = await context.map();
   const start = async () => {
     const preview = await previewDrain(context, drain);
     confirmDrain(context, drain, preview);
     return await applyMapChange(context, preview.command).catch((error: unknown) => {
-      throw nameSubject(error, drain);
+      throw explainRefusal(error, map, drain);
     });
   };
   // Until the controller checks, the lock keeps another drain from passing the same check.
   // `applyMapChange` takes it for an API admin, and checks the placement again.
-  const needsLock =
-    !controllerChecksDrains(await context.map()) && context.caller.role !== "apiAdmin";
+  const needsLock = !controllerChecksDrains(map) && context.caller.role !== "apiAdmin";
   await (needsLock ? withReplaceLock(context.session, start) : start());
 }
 
@@ -161,11 +160,13 @@ export async function whyNotDrained(context: OperationContext, osds: readonly Os
   const risk = await whyRejected(context, { type: "osdSafeToDestroy", osds });
   if (risk === undefined) return undefined;
   const { status } = await context.request({ type: "queryStatus" }, "status");
-  return findObstacle(status) ?? risk;
+  return findObstacle(status, await context.map()) ?? risk;
 }
 
-function findObstacle({ health }: ClusterStatus): string | undefined {
-  const [check] = OBSTACLE_CODES.flatMap((code) => health.checks.filter((c) => c.code === code));
+function findObstacle({ health }: ClusterStatus, { flags }: OsdMap): string | undefined {
+  const isPaused = OBSTACLE_FLAGS.some((flag) => flags.has(flag));
+  const codes = OBSTACLE_CODES.filter((code) => code !== "OSDMAP_FLAGS" || isPaused);
+  const [check] = codes.flatMap((code) => health.checks.filter((each) => each.code === code));
   return check && `${check.summary}; see kelp health`;
 }
 
@@ -187,13 +188,14 @@ export async function waitUntilDrained(
     const risk = await whyRejected(context, { type: "osdSafeToDestroy", osds });
     if (risk === undefined) return;
     signal?.throwIfAborted();
-    requireOut(await context.map(), osds);
+    const map = await context.map();
+    requireOut(map, osds);
     const { status } = await context.request({ type: "queryStatus" }, "status");
     const uncleanCount = status.pgCount - countPgKinds(status.pgStates).clean;
     total = Math.max(total, uncleanCount);
     if (uncleanCount !== last.uncleanCount) last = { uncleanCount, changedAtMs: clock.nowMs() };
     // Without an obstacle, the remaining PGs are being copied, which can take hours for each.
-    const reason = findObstacle(status) ?? (uncleanCount === 0 ? risk : undefined);
+    const reason = findObstacle(status, map) ?? (uncleanCount === 0 ? risk : undefined);
     if (reason !== shownReason && clock.nowMs() - last.changedAtMs >= STALL_MS) {
       if (reason !== undefined) progress?.printLine(`waiting: ${reason}`);
       shownReason = reason;

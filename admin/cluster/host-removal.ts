@@ -76,8 +76,10 @@ export const removeHost = defineOperation({
   input: { host: text, timeoutMs: json.optional(count), reduceRedundancy: optionalFlag },
   output: "internal",
   run: (context, { host, ...options }) => remove(context, host, options),
-  dryRun: async (context, { host, ...options }) =>
-    (await planRemoval(context, host, options)).result,
+  async dryRun(context, { host, ...options }) {
+    const { result, drain } = await planRemoval(context, host, options);
+    return { ...result, confirmation: drain?.preview.impact.confirmation };
+  },
   audit: ({ host }) => `removed host ${host}`,
 });
 

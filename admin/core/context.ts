@@ -129,9 +129,10 @@ export interface OperationCaller {
   };
   /**
    * Called before data is destroyed. Throws unless the caller accepts the consequence. It is
-   * undefined in the admin API, where `confirm?.()` therefore lets the operation proceed.
+   * undefined in the admin API, where `confirm?.()` therefore lets the operation proceed. An earlier
+   * answer at a prompt counts only if that prompt included `detail`.
    */
-  readonly confirm?: (consequence: string) => void;
+  readonly confirm?: (consequence: string, detail?: string) => void;
   /** Receives each audit record, before the security log does. */
   readonly onAudit?: (text: string) => void;
 }

@@ -101,7 +101,7 @@ export const applyPlan = defineOperation({
       ...describeMovement(option, plan),
       ...survey.exceptions,
     ];
-    context.caller.confirm?.(consequences.join(" "));
+    context.caller.confirm?.(consequences.join(" "), loss);
     // The announcement comes first, because a repeated request would find no loss (invariant A15).
     if (loss) await context.announce("protection", `is applying ${name}; ${loss}`);
     for (const markOut of markOuts) await context.execute(markOut);

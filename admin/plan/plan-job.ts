@@ -4,7 +4,6 @@
  *
  * Each run derives its step from the cluster's state, so a new controller simply continues.
  */
-import { isDeepStrictEqual } from "node:util";
 import type { ListCursor } from "../../client/list-page.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -58,7 +57,6 @@ export class PlanJob implements Job {
   readonly #context: LeaderJobContext;
   #session: { readonly session: Session; readonly closers: (() => Promise<void>)[] } | undefined;
   #observation: Observation | undefined;
-  #published: PlanProgress | undefined | "unknown" = "unknown";
   #durationMs = 0;
 
   constructor(context: LeaderJobContext) {
@@ -153,7 +151,6 @@ export class PlanJob implements Job {
   #observe(epoch: number): Observation {
     if (this.#observation?.epoch === epoch) return this.#observation;
     const nowMs = this.#context.client.clock.nowMs();
-    this.#published = "unknown";
     this.#observation = {
       epoch,
       estimate: new ProgressEstimate(nowMs),
@@ -166,10 +163,9 @@ export class PlanJob implements Job {
     return this.#observation;
   }
 
-  async #publish(progress: PlanProgress | undefined): Promise<void> {
-    if (isDeepStrictEqual(progress, this.#published)) return;
-    await writePlanProgress(this.#context.client, progress);
-    this.#published = progress;
+  /** Also corrects what `kelp plan` has written meanwhile, which may be out of date by now. */
+  #publish(progress: PlanProgress | undefined): Promise<void> {
+    return writePlanProgress(this.#context.client, progress);
   }
 
   #openSession(): Session {

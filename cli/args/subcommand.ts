@@ -63,9 +63,13 @@ export type ConfirmFlags = FlagsOf<typeof addConfirmOption> & {
   confirmed?: string;
 };
 
-/** Call this before changing anything: once the user has confirmed, the command runs again. */
-export function requireConfirmation({ yes }: ConfirmFlags, consequence: string): void {
-  if (!yes) throw new OperationError("UNCONFIRMED", consequence);
+/**
+ * Call this before changing anything: once the user has confirmed, the command runs again. It asks
+ * again if the confirmed text lacks `detail`, because the cluster has changed during the question.
+ */
+export function requireConfirmation(flags: ConfirmFlags, consequence: string, detail = ""): void {
+  const wasShown = flags.confirmed?.includes(detail) ?? true;
+  if (!flags.yes || !wasShown) throw new OperationError("UNCONFIRMED", consequence);
 }
 
 /** An answer at the prompt covers only the text that was shown, and no later step of the command. */

@@ -108,7 +108,8 @@ export async function withContextOn<
   const session = { ...cluster, machine, label, log, timeoutMs: flags.timeout, fail, onClose };
   const { role = "admin", name = userName() } = cluster.keyring.credential?.principal ?? {};
   const author = `${name}@${hostname()}`.slice(0, MAX_COMMAND_NAME_LENGTH);
-  const confirm = (consequence: string) => requireConfirmation(flags, consequence);
+  const confirm = (consequence: string, detail?: string) =>
+    requireConfirmation(flags, consequence, detail);
   const context = new OperationContext(session, { role, author, progress, confirm });
   try {
     return await Promise.race([body(context), failed]);

@@ -2,6 +2,7 @@
  * How far the applied plan has come. The active controller writes it, and deletes it when the plan is
  * done. It is only displayed: the plan itself is in the cluster map.
  */
+import { equalBytes } from "../base/bytes.ts";
 import { bool, encode, f64, optional, record, str, type TypeOf, tryDecode } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
@@ -27,8 +28,11 @@ export async function readPlanProgress(client: ZooKeeperClient): Promise<PlanPro
   return node && tryDecode(planProgress, node.data);
 }
 
+/** Writes only if the record differs. */
 export function writePlanProgress(client: ZooKeeperClient, progress: PlanProgress | undefined) {
-  return updateNode(client, PLAN_PROGRESS_PATH, () =>
-    progress === undefined ? null : encode(planProgress, progress),
-  );
+  return updateNode(client, PLAN_PROGRESS_PATH, (stored) => {
+    if (progress === undefined) return null;
+    const data = encode(planProgress, progress);
+    return stored && equalBytes(stored, data) ? undefined : data;
+  });
 }

@@ -15,13 +15,16 @@ export function adviseLayout({ options }: Plan): string | undefined {
   const [stronger, weaker] = [findAdvantage(best, current), findAdvantage(current, best)];
   const gain = best.usableBytes / current.usableBytes;
   if (stronger === undefined && gain < MIN_ADVISED_GAIN) return undefined;
-  const toleranceOf = (kind: keyof Survival) => formatTolerance(best.survival[kind]);
-  const benefit = stronger
-    ? `${stronger} would survive the loss of ${toleranceOf(stronger)}`
-    : `objects and files would have ${Math.round(100 * (gain - 1))}% more space`;
-  const cost = weaker
-    ? `, but ${weaker} would survive the loss of only ${toleranceOf(weaker)}`
-    : "";
+  const describe = (kind: keyof Survival) =>
+    `${kind} would survive the loss of ${formatTolerance(best.survival[kind])} (now ${formatTolerance(current.survival[kind])})`;
+  const percent = Math.round(100 * Math.abs(gain - 1));
+  const space = `objects and files would have ${percent}% ${gain < 1 ? "less" : "more"} space`;
+  const benefit = stronger ? describe(stronger) : space;
+  const costs = [
+    ...(weaker && weaker !== stronger ? [describe(weaker)] : []),
+    ...(gain < 1 && percent > 0 ? [space] : []),
+  ];
+  const cost = costs.length > 0 ? `, but ${costs.join(", and ")}` : "";
   return `With ${formatLayout(best.layout)} instead of ${formatLayout(current.layout)}, ${benefit}${cost}`;
 }
 

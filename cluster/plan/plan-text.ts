@@ -109,7 +109,7 @@ export function describeMovement(
       `The present data does not fit: it needs ${Math.round(100 * peakUtilization)}% of the fullest disk.`,
     ];
   if (writtenBytes === 0) return [];
-  const action = isCurrent ? "The change of hardware" : `Changing to ${formatLayout(layout)}`;
+  const action = isCurrent ? "Moving the data" : `Changing to ${formatLayout(layout)}`;
   const duration =
     durationMs < MIN_DURATION_MS
       ? "under a minute"

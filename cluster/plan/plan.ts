@@ -111,8 +111,9 @@ export function createPlan(
       .filter((pool) => pool.hasMetadata || (isCurrent && pool.isConvertible && pool.bytes > 0))
       .map((pool) => pool.next ?? pool.layout);
     const { data, writes } = assessSurvival(inventory, layout, [replicas, ...others]);
-    const conversion = { before, after: inventory, stored, layout, converts: !isCurrent };
-    const movement = estimateMovement(conversion);
+    // Applying the current layout converts what other pools still have, such as after a pause.
+    const converts = !isCurrent || (requested !== undefined && hasSameCoding(layout, requested));
+    const movement = estimateMovement({ before, after: inventory, stored, layout, converts });
     const fits = (movement.peakUtilization ?? 1) < nearfullRatio;
     return {
       layout,

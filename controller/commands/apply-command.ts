@@ -36,21 +36,14 @@ import {
   crushSwap,
   crushUnlink,
 } from "./crush-tree.ts";
-import { osdDrain } from "./drain.ts";
+import { osdDrain, osdOutOrDrain } from "./drain.ts";
 import { featureEnable } from "./features.ts";
 import { blocklistAdd, blocklistRemove, flagSet, flagUnset, ratiosSet } from "./flags.ts";
 import { formatList } from "./format.ts";
 import { dropOversizedMappings } from "./layout-rules.ts";
 import { maintenanceEnter, maintenanceExit } from "./maintenance.ts";
 import { osdDestroy, osdLost, osdNew, osdPurge } from "./osd-lifecycle.ts";
-import {
-  osdDown,
-  osdIn,
-  osdOut,
-  osdPrimaryAffinity,
-  osdRebuild,
-  osdReweight,
-} from "./osd-marks.ts";
+import { osdDown, osdIn, osdPrimaryAffinity, osdRebuild, osdReweight } from "./osd-marks.ts";
 import { osdHandOver, osdReplace } from "./osd-replace.ts";
 import { osdOkToStop, osdSafeToDestroy } from "./osd-safety.ts";
 import {
@@ -78,7 +71,7 @@ type Handler<Name extends CommandName> = (
 const HANDLERS: { readonly [Name in CommandName]: Handler<Name> } = {
   osdNew,
   osdIn,
-  osdOut,
+  osdOut: osdOutOrDrain,
   osdDrain,
   osdRebuild,
   osdDown,

@@ -8,7 +8,7 @@
 import { formatPercent, formatQuantity } from "../../cluster/base/format.ts";
 import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profile.ts";
-import { isFormerPool, isPlanPool, isUnusedPool } from "../../cluster/map/applied-plan.ts";
+import { isFormerPool, isPlanPool } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { PoolSettings } from "../../cluster/map/pool-info.ts";
 import {
@@ -17,7 +17,7 @@ import {
   findMinPerDomain,
   layoutOf,
 } from "../../cluster/map/pool-layout.ts";
-import type { CommandOf } from "../../cluster/message/command.ts";
+import type { Command, CommandOf } from "../../cluster/message/command.ts";
 import { WEIGHT_ONE } from "../../crush/map/weight.ts";
 import { type Edit, edit, type Rejection, rejected } from "../edit/edit.ts";
 import { withReweights } from "../edit/osd-edits.ts";
@@ -26,11 +26,12 @@ import type { CommandContext, CommandResult } from "./command-context.ts";
 import { isRejection } from "./format.ts";
 import { surveyDomains, withLayout } from "./layout-rules.ts";
 import { osdOut } from "./osd-marks.ts";
+import { isAboutToReport } from "./osd-safety.ts";
 import { countOsds, samplePgs } from "./pool-hazards.ts";
 import { hasPlaces, readReplication, shrinkPool, surveyHardware } from "./replication.ts";
 
-const ADD_HARDWARE = "Add a host or a disk first.";
-const ACCEPT_REDUCTION = "To continue with less redundancy, add --reduce-redundancy.";
+export const ADD_HARDWARE = "Add a host or a disk first.";
+export const ACCEPT_REDUCTION = "To continue with less redundancy, add --reduce-redundancy.";
 
 /** A pool that the drain would leave with too few OSDs. */
 interface Candidate {
@@ -46,7 +47,7 @@ export function osdDrain(
   { osds, reduceRedundancy = false, confirm }: CommandOf<"osdDrain">,
   context: CommandContext,
 ): CommandResult {
-  const out = osdOut(pending, { type: "osdOut", osds }, context);
+  const out = osdOut(pending, osds);
   if (isRejection(out)) return out;
   // The OSDs may already be out. Comparing with this map lets a repeated drain free their data.
   const whileIn = withReweights(
@@ -63,7 +64,7 @@ export function osdDrain(
     const refit = profile
       ? refitFragments(candidate, profile, {
           conversion: suggestConversion(pending, pool, osds),
-          isUnused: isUnused(pending, pool, context),
+          isEmptied: isEmptied(pending, pool, context),
         })
       : refitReplicas(candidate, context);
     if (isRejection(refit)) return refit;
@@ -73,17 +74,39 @@ export function osdDrain(
     // --reduce-redundancy already accepts any change of a replicated pool.
     needsConfirmation ||= profile !== undefined || !reduceRedundancy;
   }
-  const lack = checkRoom(pending, map, context);
+  const lack = checkSpace(pending, map, context);
   if (lack !== undefined) return lack;
   if (needsConfirmation && !confirm)
     return rejected("UNCONFIRMED", ["some pools must change their layout", ...refits].join("\n  "));
   return edit(map, [out.description, ...refits].join("; "));
 }
 
-/** A conversion is the only remedy that takes time, so its refusal comes before the others. */
-function listCodedFirst({ poolSettings, erasureProfiles }: OsdMap) {
-  const rank = (pool: PoolId) => Number(!erasureProfiles.has(pool));
-  return [...poolSettings].sort(([left], [right]) => rank(left) - rank(right));
+/** A CLI of release 0.3.0 drains with `osdOut`, and sets `reduceRedundancy` to refit the pools. */
+export function osdOutOrDrain(
+  pending: OsdMap,
+  { osds, reduceRedundancy }: CommandOf<"osdOut">,
+  context: CommandContext,
+): CommandResult {
+  if (!reduceRedundancy) return osdOut(pending, osds);
+  return osdDrain(pending, { type: "osdDrain", osds, reduceRedundancy, confirm: true }, context);
+}
+
+/** A new controller does not know how much data there is until the OSDs have reported. */
+export function deferDrain(map: OsdMap, { type }: Command, { stats }: CommandContext) {
+  if (type !== "osdDrain") return undefined;
+  const isKnown = [...stats.reports()].every((report) => !isAboutToReport(map, report));
+  if (isKnown) return undefined;
+  return rejected("LATER", "some PGs have not reported their size yet; try again");
+}
+
+/**
+ * A conversion is the only remedy that takes time, so its refusal comes before the others. Waiting
+ * for a running conversion is advised only if its target can stay.
+ */
+function listCodedFirst(map: OsdMap) {
+  const rank = (pool: PoolId) =>
+    map.erasureProfiles.has(pool) ? Number(isFormerPool(map, pool)) : 2;
+  return [...map.poolSettings].sort(([left], [right]) => rank(left) - rank(right));
 }
 
 /** Whether a PG is mapped to fewer OSDs than before, and to fewer than it needs. */
@@ -120,7 +143,10 @@ function refitReplicas(candidate: Candidate, context: CommandContext): Edit | Re
 function refitFragments(
   { map, pool, settings, reduceRedundancy }: Candidate,
   profile: ErasureProfile,
-  { conversion, isUnused }: { readonly conversion: string | undefined; readonly isUnused: boolean },
+  {
+    conversion,
+    isEmptied,
+  }: { readonly conversion: string | undefined; readonly isEmptied: boolean },
 ): Edit | Rejection {
   const { name, size } = settings;
   const layout = layoutOf(map, pool);
@@ -134,7 +160,7 @@ function refitFragments(
   const perDomain = findMinPerDomain(osdCounts, size);
   const domain = map.crush.typeNames.get(layout.domainType);
   const losesDomain = perDomain > profile.m && layout.perDomain <= profile.m;
-  if (losesDomain && !isUnused && !reduceRedundancy) {
+  if (losesDomain && !isEmptied && !reduceRedundancy) {
     const problem = `${subject} would no longer survive the loss of a ${domain}`;
     return refuse(problem, conversion && osdCounts.length > 1 ? conversion : ACCEPT_REDUCTION);
   }
@@ -145,17 +171,17 @@ function refitFragments(
   const moved = withLayout(map, pool, settings, { ...layout, perDomain });
   if (isRejection(moved)) return moved;
   const change = `moving pool "${name}" to at most ${perDomain} fragments per ${domain}`;
-  if (isUnused) return edit(moved, `${change} (it holds no data)`);
+  if (isEmptied) return edit(moved, `${change} (it holds no data)`);
   if (perDomain < profile.m) return edit(moved, change);
   const effect = perDomain === profile.m ? "stops its writes" : "can lose its data";
   return edit(moved, `${change}, so a failed ${domain} ${effect}`);
 }
 
-/** A PG that has not reported may have objects. */
-function isUnused(map: OsdMap, pool: PoolId, { stats }: CommandContext): boolean {
+/** Whether a plan has taken all data out of the pool. A PG that has not reported may have objects. */
+function isEmptied(map: OsdMap, pool: PoolId, { stats }: CommandContext): boolean {
   const reports = [...stats.reports()].filter(({ pg }) => pg.pool === pool);
   const emptyCount = reports.filter(({ objects }) => objects === 0).length;
-  return emptyCount === map.pools.get(pool)?.pgNum && isUnusedPool(map, pool, 0);
+  return emptyCount === map.pools.get(pool)?.pgNum && isFormerPool(map, pool);
 }
 
 /** Returns undefined if no plan would take the data out of the pool, or one already has. */
@@ -183,7 +209,7 @@ function suggestConversion(
 }
 
 /** Refuses a drain that would stall, because a disk that receives data would refuse more backfill. */
-function checkRoom(before: OsdMap, after: OsdMap, context: CommandContext): Rejection | undefined {
+function checkSpace(before: OsdMap, after: OsdMap, context: CommandContext): Rejection | undefined {
   const [old, forecast] = [before, after].map((map) => context.forecastUtilization?.(map));
   const receivers = [...(forecast ?? [])].filter(([osd, used]) => used > (old?.get(osd) ?? 0));
   const [fullest] = receivers.sort(([, left], [, right]) => right - left);

@@ -10,7 +10,6 @@ import { keepUpmapTargets } from "../edit/upmap-edits.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { isOrAre, isRejection, osdNames } from "./format.ts";
 import { findOsds, type OsdState, withOsdStates } from "./lookup.ts";
-import { shrinkPools } from "./replication.ts";
 
 interface OsdUpdate {
   /** Returns the new state, or the same object if nothing needs to change. */
@@ -59,16 +58,11 @@ export function osdIn(pending: OsdMap, { osds }: CommandOf<"osdIn">): CommandRes
 }
 
 /** Unlike an automatic mark-out, this is not reverted when the OSD boots. */
-export function osdOut(
-  pending: OsdMap,
-  { osds, reduceRedundancy }: CommandOf<"osdOut">,
-  { settings }: CommandContext,
-): CommandResult {
-  const result = updateOsds(pending, osds, {
+export function osdOut(pending: OsdMap, osds: readonly OsdId[]): CommandResult {
+  return updateOsds(pending, osds, {
     ...describeMarking("out"),
     apply: (state) => withWeight(state, 0),
   });
-  return reduceRedundancy && !isRejection(result) ? shrinkPools(result, settings) : result;
 }
 
 /** Skips the rest of the down-out interval, but overrides nothing that blocks a mark-out. */

@@ -69,12 +69,11 @@ function listDoubtfulPgs(map: OsdMap, osd: OsdId, { stats }: CommandContext): Pg
 export function osdHandOver(
   pending: OsdMap,
   { osd, successor, bytes }: CommandOf<"osdHandOver">,
-  context: CommandContext,
 ): CommandResult {
   const isReady = pending.osds.get(successor)?.up && pending.reweights.get(successor)?.weight;
   if (successor === osd || !isReady || !hasLocation(pending.crush, successor))
     return rejected("UNSAFE", `osd.${successor} must be up and in to take over from osd.${osd}`);
-  const out = osdOut(pending, { type: "osdOut", osds: [osd] }, context);
+  const out = osdOut(pending, [osd]);
   if (isRejection(out)) return out;
   const change = (crush: CrushMap) => {
     const emptied = reweightItem(crush, { item: `osd.${osd}`, weight: 0 });

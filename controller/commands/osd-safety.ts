@@ -5,7 +5,6 @@
  * the OSD's last state change, because it may show a PG as clean only thanks to that OSD.
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
-import { isFormerPool } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
 import { isInState, pgState } from "../../cluster/map/pg-state.ts";
@@ -102,6 +101,12 @@ export function isSettling({ state }: PgReport): boolean {
   return !isBlocked && (state & TRANSIENT_STATES) !== 0;
 }
 
+/** Whether the PG has no report yet, but a running OSD that has not had the time to send one. */
+export function isAboutToReport({ osds }: OsdMap, { objects, acting, unsettledMs = 0 }: PgReport) {
+  const hasPrimary = acting.some((osd) => osds.get(osd)?.up);
+  return objects === undefined && hasPrimary && unsettledMs <= MAX_PEERING_MS;
+}
+
 /** Only a report from after the OSD went down can show that a PG does not need it. */
 function assessLoss(
   { osds, erasureProfiles }: OsdMap,
@@ -161,10 +166,7 @@ export function assessReports(
   isMinimal: boolean,
 ): string | StopEffect {
   const targets = new Set(osds);
-  const affected = reports.filter(
-    ({ pg, acting, objects }) =>
-      acting.some((osd) => targets.has(osd)) && !(objects === 0 && isFormerPool(pending, pg.pool)),
-  );
+  const affected = reports.filter(({ acting }) => acting.some((osd) => targets.has(osd)));
   // The controller does not know which replicas of a degraded PG are complete, so stopping any of
   // its OSDs is unsafe.
   const unhealthy = affected.filter(

@@ -222,22 +222,6 @@ export function releasePool(
   return isRejection(fitted) ? fitted : fitted.map;
 }
 
-/** Extends an edit by refitting the automatic pools for which too few OSDs remain in. */
-export function shrinkPools(change: Edit, config: CommandSettings): Edit | Rejection {
-  const hardware = surveyHardware(change.map, config);
-  if (!hardware?.osdCounts.length) return rejected("UNSAFE", "the default rule would have no OSDs");
-  let result = change;
-  for (const [pool, settings] of change.map.poolSettings) {
-    const current =
-      change.map.automaticPools.get(pool) && readReplication(change.map, pool, hardware);
-    if (!current || hasPlaces(hardware, current)) continue;
-    const fitted = shrinkPool(result.map, pool, settings, hardware, current);
-    if (isRejection(fitted)) return fitted;
-    result = edit(fitted.map, `${result.description}; ${fitted.description}`);
-  }
-  return result;
-}
-
 /** Whether enough OSDs are in for all the replicas. */
 export function hasPlaces({ osdCounts }: Hardware, current: Replication): boolean {
   const { size, domainType, perDomain } = current;

@@ -14,6 +14,7 @@ import {
 } from "../../cluster/message/query.ts";
 import { applyCommand } from "../commands/apply-command.ts";
 import type { CommandContext, PgReport } from "../commands/command-context.ts";
+import { deferDrain } from "../commands/drain.ts";
 import { deferLoss } from "../commands/osd-safety.ts";
 import { rejected } from "../edit/edit.ts";
 import { HEALTH_CODES } from "../health/health-codes.ts";
@@ -119,7 +120,9 @@ function tryCommand(
   const context = { force, ...buildCommandContext(state, leader, undo, nowMs) };
   const pending = pendingMapOf(leader.pipeline);
   let result =
-    deferLoss(pending, command, context.stats) ?? applyCommand(pending, command, context);
+    deferLoss(pending, command, context.stats) ??
+    deferDrain(pending, command, context) ??
+    applyCommand(pending, command, context);
   if (result.type === "edit") {
     const request = { cause: command.type, before: pending, after: result.map, deadlineMs };
     const map = planChange(state, leader, request, nowMs);

@@ -52,7 +52,7 @@ export function registerHost(program: Command): void {
   addConfirmOption(addChangeOptions(drain))
     .argument("<host>", "host name")
     .option("--cancel", "mark the host's OSDs in again")
-    .option("--reduce-redundancy", "proceed even if fewer than three hosts remain")
+    .option("--reduce-redundancy", "proceed even if data would survive fewer failures")
     .action(async (host, flags) => {
       if (flags.cancel) return await changeHost(cancelDrain)(host, flags);
       const input = { host, reduceRedundancy: flags.reduceRedundancy };
@@ -124,7 +124,7 @@ function registerHostRemove(host: Command): void {
     .argument("<host>", "name of the host")
     .option("--dry-run", "check that the host can be removed, without changing anything")
     .option("--timeout <duration>", "how long to wait for recovery (default: 24h)", parseDuration)
-    .option("--reduce-redundancy", "proceed even if fewer than three hosts remain")
+    .option("--reduce-redundancy", "proceed even if data would survive fewer failures")
     .addHelpText("after", REMOVE_HELP)
     .action(async (name, flags) => {
       const input = {
@@ -143,9 +143,11 @@ function registerHostRemove(host: Command): void {
       const note = keepsKey
         ? "Its system disk still holds the cluster key; erase it before reuse.\n"
         : "";
+      const refits =
+        "confirmation" in result && result.confirmation ? `; ${result.confirmation}` : "";
       await print(flags, result, () => [
         flags.dryRun
-          ? `would remove ${what}\nDry run: nothing was changed.\n`
+          ? `would remove ${what}${refits}\nDry run: nothing was changed.\n`
           : `removed ${what}\n${note}`,
       ]);
     });

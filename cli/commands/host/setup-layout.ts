@@ -49,8 +49,9 @@ async function askForProfile(plan: Plan): Promise<ErasureProfile | undefined> {
     const answer = await readAnswer(prompt);
     if (answer === undefined)
       throw errorWithHint("REJECTED", "cancelled", "No cluster was created.");
-    if (answer === "" || answer.endsWith(REPLICAS)) return undefined;
-    const layout = coded.find((each) => formatLayout(each) === answer);
-    if (layout !== undefined) return { k: layout.k, m: layout.m };
+    if (answer === "" || answer === REPLICAS) return undefined;
+    const layout = plan.options.find((each) => formatLayout(each.layout) === answer)?.layout;
+    if (layout !== undefined) return layout.k > 1 ? { k: layout.k, m: layout.m } : undefined;
+    process.stderr.write("Enter one of the layouts in parentheses.\n");
   }
 }

@@ -85,7 +85,7 @@ export function registerDisk(program: Command): void {
     addChangeOptions(subcommand(group, "rm", "move a disk's data to the others, then remove it")),
   )
     .argument("<disk>", DISK, parseDisk)
-    .option("--reduce-redundancy", "proceed even if too few disks remain for three replicas")
+    .option("--reduce-redundancy", "proceed even if data would survive fewer failures")
     .addOption(
       new Option("--no-drain", "fail unless the data has already moved").conflicts(
         "reduceRedundancy",

@@ -96,13 +96,12 @@ function InDialog({ osd, onClose }: OsdDialogProps) {
 function DrainDialog({ osd, name, onClose }: DiskDialogProps) {
   // The preview fails if the other disks cannot take the data.
   const preview = usePreview("POST /previews/removed-osd/:osd", { osd: `${osd}` });
-  const body: Command = { type: "osdOut", osds: [osd] };
   return (
     <FormDialog
       title={`Remove ${name}`}
       submitLabel="Drain"
       canSubmit={preview.data !== undefined}
-      onSubmit={() => change(`Draining ${name}.`, "POST /commands", { body })}
+      onSubmit={() => change(`Draining ${name}.`, "PUT /osds/:osd/drain", { osd: `${osd}` })}
       onClose={onClose}
     >
       <p>

@@ -152,6 +152,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "osd.add": ["disk add default", { stub: { text: "added" }, refusal: 409 }],
   "osd.replace": ["disk replace 0", { stub: { step: "done", text: "replaced" }, refusal: 409 }],
   "osd.remove": ["disk rm 0 --yes", { stub: { text: "removed" }, refusal: 409 }],
+  "osd.drain": ["", { input: { osd: 0 }, refusal: 409 }],
   "host.drain": ["host drain HOST", { stub: { osds: [9] }, refusal: 409 }],
   "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0 --force" }],
   // This needs a joined host. See set-address.process.test.ts.

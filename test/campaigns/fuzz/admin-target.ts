@@ -347,6 +347,7 @@ function optionalRequests(name: string): Record<string, Draft> {
     AdminReplaceOsd: json("POST /v1/osds/0/replace", { disk: "/disk", force: true }),
     AdminDemo: json("POST /v1/demo", { action: "start", osd: 0 }),
     AdminRemoveOsd: createDraft("DELETE /v1/osds/9"),
+    AdminDrainOsd: createDraft("PUT /v1/osds/9/drain"),
     AdminPreviewRemoval: createDraft("POST /v1/previews/removed-osd/0"),
     AdminStartOsd: createDraft("POST /v1/osds/0/start"),
     AdminLocate: createDraft(`GET /v1/buckets/${name}/location?key=a&versionId=null`),

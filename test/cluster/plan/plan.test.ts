@@ -274,6 +274,10 @@ describe("the advice to change the layout", () => {
       expect(advise(THREE_HOSTS, TB, profile)).toMatch(/3\+3.* writes .*1 host/);
   });
 
+  test("names the space that the stronger layout costs", () => {
+    expect(advise(THREE_HOSTS, TB, { k: 4, m: 2 })).toContain("25% less");
+  });
+
   test("needs a gain of a fifth", () => {
     expect(advise("6x8TB", TB, { k: 2, m: 2 })).toContain("4+2");
     expect(advise("7x8TB", TB, { k: 3, m: 2 })).toBeUndefined();
@@ -289,4 +293,13 @@ describe("the advice to change the layout", () => {
   test("is not given if the data would not fit", () => {
     expect(advise(THREE_HOSTS, 25 * TB, { k: 4, m: 2 })).toBeUndefined();
   });
+});
+
+test("the current layout can be applied again, although a former pool now has too few disks", () => {
+  const coding = { k: 2, m: 2 };
+  const { stored, ...cluster } = survey("2x8TB 2x8TB 8TB", TB, coding);
+  const former = survey("2x8TB 2x8TB 2x8TB", TB, { k: 4, m: 2 }).stored;
+  const paused = { ...cluster, stored: [...stored, ...former] };
+  const { options } = createPlan(paused, { add: [], remove: [] }, coding);
+  expect(options.find(({ isCurrent }) => isCurrent)?.movement?.peakUtilization).toBeLessThan(0.2);
 });

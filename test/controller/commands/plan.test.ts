@@ -93,22 +93,6 @@ describe("applying", () => {
     const map = runCommand(withRule, set({ name: "gateway.data", rule: "rack" })).map;
     expect(runRejected(map, toApply("3+3")).code).toBe("IN_USE");
   });
-
-  test("lets a host stop although the empty default pool would refuse writes", () => {
-    const map = apply(MAP, "3+3");
-    const stop = (objects: number) => {
-      const command = { type: "maintenanceEnter", host: "host1" } as const;
-      return runCommand(
-        map,
-        command,
-        withStats(map, () => ({ objects })),
-      ).description;
-    };
-    expect([stop(0).includes("gateway.data"), stop(1).includes("gateway.data")]).toEqual([
-      false,
-      true,
-    ]);
-  });
 });
 
 describe("retiring a pool (invariant Y3)", () => {

@@ -4,6 +4,7 @@ import { layoutOf } from "../../../cluster/map/pool-layout.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { SETTLE_MS } from "../../../controller/core/ssd-placement.ts";
 import { create, listMappings, SLOTS_PER_HOST } from "../commands/erasure-fixture.ts";
+import { ControllerHarness } from "./controller-harness.ts";
 import { Cluster, set } from "./redundancy-harness.ts";
 
 const CODED = poolId(2);
@@ -89,6 +90,12 @@ describe("of two drains, of which only one fits", () => {
   });
 });
 
+test("waits until a new controller knows the size of the PGs", () => {
+  const { map } = new Cluster([1, 1, 1, 1]);
+  const successor = new ControllerHarness({ elected: { map } });
+  expect(successor.execute(drain(3))).toMatchObject({ code: "LATER" });
+});
+
 test("does not count the holes of sparse objects as data to move", () => {
   const cluster = new Cluster([6, 6, 6, 6]);
   cluster.pgStat = { bytes: 30_000 };
@@ -112,6 +119,22 @@ describe("a refusal names the pool and one remedy", () => {
   test("no plan for a pool that a plan would not convert", () => {
     const cluster = withCodedPool("4+2", [1, 1, 1, 1, 2], "own");
     expect(findRemedy(cluster, drain(0), "own")).toBeNull();
+  });
+
+  test("another plan, if the running one's target is too wide as well", () => {
+    const cluster = withCodedPool("4+2", [2, 2, 2, 1]);
+    cluster.apply({ type: "planApply", erasure: { k: 3, m: 3 }, sources: [], confirm: true });
+    cluster.check();
+    expect(findRemedy(cluster, drain(0), "objects.3-3")).toEqual([
+      expect.stringContaining("--apply"),
+    ]);
+  });
+
+  test("--reduce-redundancy, if an operator's empty pool would not survive a host", () => {
+    const cluster = withCodedPool("4+2", [3, 3, 2], "own");
+    cluster.pgStat = { objects: 0, bytes: 0 };
+    cluster.check();
+    expect(findRemedy(cluster, drain(2), "own")).toEqual(["--reduce-redundancy"]);
   });
 
   test("which ends once the plan has emptied the pool", () => {

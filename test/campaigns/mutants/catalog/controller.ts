@@ -232,6 +232,14 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/controller/core/drain.test.ts", title: "lack of space" },
   },
   {
+    name: "controller/drains-without-statistics",
+    invariant: "C37: a PG that has not reported does not count as empty.",
+    file: "controller/commands/osd-safety.ts",
+    find: "return objects === undefined && hasPrimary",
+    replace: "return objects === 0 && hasPrimary",
+    killedBy: { test: "test/controller/core/drain.test.ts", title: "a new controller" },
+  },
+  {
     name: "controller/drain-pins-pools",
     invariant: "C37: a pool that a drain has refitted stays automatic.",
     file: "controller/edit/pool-overrides.ts",
