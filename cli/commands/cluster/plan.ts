@@ -62,7 +62,7 @@ export function registerPlan(program: Command): void {
       const text = pause
         ? `${describePlanProgress(result.conversion)}. Resume it with kelp plan --apply.`
         : `Converting to ${result.conversion.layout} in the background. Follow it with kelp watch.`;
-      const next = "\nOnce it is done, remove the hardware with kelp host rm or kelp disk rm.";
+      const next = "\nOnce it is done, use kelp host drain and kelp host rm, or kelp disk rm.";
       await printLine(flags, result, remove.length > 0 ? text + next : text);
     });
 }

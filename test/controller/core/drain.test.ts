@@ -145,6 +145,7 @@ describe("a refusal names the pool and one remedy", () => {
     cluster.pgStat = {};
     cluster.check();
     cluster.apply({ type: "planApply", sources: [], confirm: true });
+    cluster.check();
     expect(findRemedy(cluster, drain(0), DATA)).toEqual(["kelp watch"]);
     cluster.pgStat = { objects: 0, bytes: 0 };
     cluster.check();
