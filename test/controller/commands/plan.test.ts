@@ -50,6 +50,11 @@ describe("applying", () => {
     expect(runRejected(apply(MAP, from), toApply(to, false)).code).toBe("UNCONFIRMED");
   });
 
+  test("needs a confirmation for a layout which survives less only in its writes", () => {
+    const map = buildErasureMap("3+3", [3, 3, 3], { name: "gateway.data", application: "s3" });
+    expect(runRejected(map, toApply("4+3", false)).code).toBe("UNCONFIRMED");
+  });
+
   test("compares with what the present layout survives once its OSDs have returned", () => {
     const degraded = runCommand(
       apply(MAP, "3+3"),
