@@ -11659,6 +11659,41 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/osds/{osd}/drain:
+    put:
+      summary: Start moving all data off an OSD, if the other OSDs can take it
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: path
+          name: osd
+          required: true
+          description: OSD ID.
+      x-operation: osd.drain
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - text
+                properties:
+                  osd:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  text:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/osds/{osd}/replace:
     post:
       summary: Replace an OSD's disk, or continue its replacement
