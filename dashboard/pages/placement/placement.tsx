@@ -38,9 +38,12 @@ export function PlacementPage() {
       title="Placement"
       description="Change the topology, and compare balance, data movement and risk."
       actions={
-        <span class="badge moving placement-badge">
-          <Icon of={FlaskConical} /> Simulation: nothing here changes the cluster
-        </span>
+        // The Space tab can apply a layout.
+        tab !== "space" && (
+          <span class="badge moving placement-badge">
+            <Icon of={FlaskConical} /> Simulation: nothing here changes the cluster
+          </span>
+        )
       }
     >
       <Tabs

@@ -1,9 +1,10 @@
 /** Applies a layout, and shows the progress of the conversion. */
 import type { ClusterSurvey } from "../../../admin/space/survey.ts";
 import { describePlanProgress } from "../../../admin/view/plan-progress.ts";
+import { formatBytes } from "../../../cluster/base/format.ts";
 import { formatCoding, formatLayout } from "../../../cluster/plan/layout.ts";
 import type { Option, Plan } from "../../../cluster/plan/plan.ts";
-import { describeMovement } from "../../../cluster/plan/plan-text.ts";
+import { describeMovement, formatTolerance } from "../../../cluster/plan/plan-text.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
 import { ChangeButton } from "../../ui/controls.tsx";
@@ -56,6 +57,10 @@ function ApplyDialog(props: ApplyProps & { readonly onClose: () => void }) {
       onSubmit={() => change(`Converting to ${name}.`, "POST /plan", input)}
       onClose={onClose}
     >
+      <p>
+        Afterwards, the data survives the loss of {formatTolerance(option.survival.data)}, and{" "}
+        {formatBytes(option.usableBytes)} are usable.
+      </p>
       <p>Clients keep working, and you can pause the conversion at any time.</p>
       <p>{[...describeMovement(option, plan), ...survey.exceptions].join(" ")}</p>
     </FormDialog>
