@@ -78,7 +78,7 @@ export const removeHost = defineOperation({
   run: (context, { host, ...options }) => remove(context, host, options),
   async dryRun(context, { host, ...options }) {
     const { result, drain } = await planRemoval(context, host, options);
-    return { ...result, confirmation: drain?.preview.impact.confirmation };
+    return { ...result, mapChange: drain?.preview.impact.text };
   },
   audit: ({ host }) => `removed host ${host}`,
 });

@@ -1,6 +1,6 @@
 /** Applies and pauses a plan. The conversion itself runs in the daemons (plan-job.ts). */
 
-import type { OsdId } from "../../cluster/base/ids.ts";
+import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import {
   errorWithHint,
   isOperationError,
@@ -10,21 +10,31 @@ import { readPlanProgress, writePlanProgress } from "../../cluster/coordination/
 import { formatTarget } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { classifyPgState } from "../../cluster/map/pg-state.ts";
+import { layoutOf } from "../../cluster/map/pool-layout.ts";
 import type { Command } from "../../cluster/message/command.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
-import { formatCoding, hasSameCoding, parseCoding } from "../../cluster/plan/layout.ts";
+import {
+  type Coding,
+  formatCoding,
+  hasSameCoding,
+  type Layout,
+  parseCoding,
+} from "../../cluster/plan/layout.ts";
 import { createPlan, type Option, type Plan } from "../../cluster/plan/plan.ts";
 import { describeMovement } from "../../cluster/plan/plan-text.ts";
 import { osdNames } from "../../controller/commands/format.ts";
+import { AUTOMATIC_RULE } from "../../controller/edit/pool-overrides.ts";
 import { isOsdIn } from "../../controller/stats/osd-stats.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation, runOperation } from "../core/operation.ts";
 import { requireCli } from "../core/safeguards.ts";
+import { readClasses } from "../s3/config.ts";
 import { getSurvey } from "../space/survey.ts";
 import { json, text } from "../view/json-schema.ts";
-import { listSourcePools } from "./remainder.ts";
+import { listReadOnlyPools, listSourcePools } from "./remainder.ts";
 
 const MAX_REMOVED = 1_000;
+const ABANDONMENT = "It deletes the old copies without waiting for the OSDs that are down.";
 const LOSS_CHECKS: readonly string[] = ["PG_LOST", "DATA_LOST", "DATA_DAMAGED", "OBJECT_UNFOUND"];
 
 const progressView = json.object({
@@ -74,9 +84,7 @@ export const applyPlan = defineOperation({
     const coding = requested === undefined ? undefined : parseCoding(requested);
     const survey = await runOperation(context, getSurvey, {});
     const plan = createPlan(survey, { add: [], remove }, coding);
-    const option = plan.options.find((each) =>
-      coding ? hasSameCoding(each.layout, coding) : each.isRecommended,
-    );
+    const option = chooseOption(plan, coding, isResumed);
     checkFit(plan, option);
     checkReadable((await context.request({ type: "queryStatus" }, "status")).status);
 
@@ -90,13 +98,15 @@ export const applyPlan = defineOperation({
     const command = { type: "planApply", erasure: k > 1 ? { k, m } : undefined, sources } as const;
     const lostOsds = findLostOsds(map, remove, isRepeated);
     const markOuts = lostOsds.length > 0 ? ([{ type: "osdOut", osds: lostOsds }] as const) : [];
-    if (lostOsds.length > 0) requireCli(context, "give up OSDs that are down");
+    const abandoned = await findAbandonedPools(context, map, option.layout, lostOsds);
+    if (lostOsds.length + abandoned.length > 0) requireCli(context, "give up OSDs that are down");
     const loss = await findLoss(context, [...markOuts, { ...command, confirm: false }]);
     const name = formatCoding(option.layout);
     if (loss !== undefined) requireCli(context, `apply ${name}, because ${loss}`);
     const consequences = [
       `this converts objects and files to ${name}.`,
       ...(lostOsds.length > 0 ? [`It first marks ${osdNames(lostOsds)} out.`] : []),
+      ...(abandoned.length > 0 ? [ABANDONMENT] : []),
       ...(loss ? [`Afterwards, ${loss}.`] : []),
       ...describeMovement(option, plan),
       ...survey.exceptions,
@@ -106,6 +116,8 @@ export const applyPlan = defineOperation({
     if (loss) await context.announce("protection", `is applying ${name}; ${loss}`);
     for (const markOut of markOuts) await context.execute(markOut);
     await context.execute({ ...command, confirm: loss !== undefined });
+    for (const pool of abandoned) await context.execute({ type: "planClosePool", pool });
+    if (!option.isCurrent) await spreadTargets(context, option.layout);
     return await recordProgress(context);
   },
   audit: "controller",
@@ -127,6 +139,47 @@ export const pausePlan = defineOperation({
   },
   audit: "controller",
 });
+
+/** The current and the recommended layout can have the same coding, on different numbers of hosts. */
+function chooseOption({ options }: Plan, coding: Coding | undefined, isResumed: boolean) {
+  if (coding === undefined) return options.find(({ isRecommended }) => isRecommended);
+  const matching = options.filter(({ layout }) => hasSameCoding(layout, coding));
+  return matching.find((each) => (isResumed ? each.isCurrent : each.isRecommended)) ?? matching[0];
+}
+
+/** A reused pool may be on fewer hosts than planned: the controller never gives up much space unasked. */
+async function spreadTargets(context: OperationContext, { perHost }: Layout): Promise<void> {
+  const map = await context.map();
+  for (const [pool, { name }] of map.poolSettings) {
+    const isTarget = pool === map.plan?.objectPool || pool === map.plan?.filePool;
+    if (!isTarget || !map.erasureProfiles.has(pool) || map.pinnedPools.has(pool)) continue;
+    if ((layoutOf(map, pool)?.perDomain ?? 0) <= perHost) continue;
+    await context.execute({ type: "poolSet", name, rule: AUTOMATIC_RULE, confirm: false });
+  }
+}
+
+/**
+ * Returns the pools that the plan must close at once, because they can never become writable again
+ * (invariant Y2). There are none while any down OSD is still expected to return.
+ */
+async function findAbandonedPools(
+  context: OperationContext,
+  map: OsdMap,
+  target: Coding,
+  lostOsds: readonly OsdId[],
+): Promise<PoolId[]> {
+  if (listDownAndIn(map).some(([osd]) => !lostOsds.includes(osd))) return [];
+  const classPools = new Set((await readClasses(context.session.client)).values());
+  return listReadOnlyPools(map).filter((pool) => {
+    const [settings, profile] = [map.poolSettings.get(pool), map.erasureProfiles.get(pool)];
+    if (settings === undefined || profile === undefined) return false;
+    return !hasSameCoding(profile, target) && !settings.nodelete && !classPools.has(settings.name);
+  });
+}
+
+function listDownAndIn(map: OsdMap) {
+  return [...map.osds].filter(([osd, { up }]) => !up && isOsdIn(map, osd));
+}
 
 /** A nearly full cluster may apply a layout that relieves it. */
 function checkFit(plan: Plan, option: Option | undefined): asserts option is Option {
@@ -154,7 +207,7 @@ function checkReadable({ health, pgStates }: ClusterStatus): void {
  * Throws if any other is down, unless the plan only continues.
  */
 function findLostOsds(map: OsdMap, remove: readonly string[], isRepeated: boolean): OsdId[] {
-  const down = [...map.osds].filter(([osd, { up }]) => !up && isOsdIn(map, osd));
+  const down = listDownAndIn(map);
   const lost = down.filter(
     ([osd, { host }]) => remove.includes(host) || remove.includes(`osd.${osd}`),
   );

@@ -21,6 +21,7 @@ import { readClasses } from "../s3/config.ts";
 import {
   convertFileSystems,
   findUnfinishedObjects,
+  listReadOnlyPools,
   measureObjects,
   type PlannedMap,
 } from "./remainder.ts";
@@ -188,8 +189,15 @@ export class PlanJob implements Job {
   }
 }
 
-function describeState({ osds }: OsdMap, { waitsFor, estimate }: Observation): string {
-  const isShort = osds.values().some(({ fullness }) => ["backfillfull", "full"].includes(fullness));
+function describeState(map: OsdMap, { waitsFor, estimate }: Observation): string {
+  const [readOnly] = waitsFor ? listReadOnlyPools(map) : [];
+  if (readOnly !== undefined) {
+    const remedy = "if they are lost for good, run kelp plan --apply --remove HOST";
+    return `waiting for the OSDs of pool ${map.poolSettings.get(readOnly)?.name}; ${remedy}`;
+  }
+  const isShort = map.osds
+    .values()
+    .some(({ fullness }) => ["backfillfull", "full"].includes(fullness));
   const state = waitsFor ? `waiting for ${waitsFor}` : estimate.label;
   return [isShort ? "slowed down by full disks" : "", state].filter(Boolean).join(", ");
 }

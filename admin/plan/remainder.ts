@@ -3,8 +3,15 @@ import { OWNER_KINDS, type OwnerKind } from "../../client/class/bucket-index/rel
 import { findPool } from "../../client/service-pools.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
-import { type AppliedPlan, isFormerPool, isPlanPool } from "../../cluster/map/applied-plan.ts";
+import {
+  type AppliedPlan,
+  isFormerPool,
+  isPlanPool,
+  isPoolClosed,
+} from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import { sumBy } from "../../cluster/plan/inventory.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
@@ -13,7 +20,6 @@ import type { Counters } from "../../fs/store/schema.ts";
 import { readPlanPools } from "../../gateway/daemon/watch-config.ts";
 import { listAllBuckets, searchBucket } from "../../gateway/history/misplaced.ts";
 import { measureGarbage } from "../../gateway/store/collector.ts";
-import { findPoolProblem } from "../../gateway/store/pool-problem.ts";
 import type { OperationContext } from "../core/context.ts";
 import { openFileSystems } from "../files/file-systems.ts";
 import { followsPlans } from "../files/fs-pools.ts";
@@ -97,8 +103,7 @@ export async function findUnfinishedObjects(
         checkCurrent();
         if (entry === undefined) continue;
         const subject = `${JSON.stringify(entry.key)} in bucket ${formatBucketName(bucket)}`;
-        const pool = (entry.pools[0] ?? planPools.defaultPool) as PoolId;
-        return await explainEntry(context, map, { kind, subject, pool });
+        return await explainEntry(context, kind, subject);
       }
     }
   }
@@ -107,17 +112,25 @@ export async function findUnfinishedObjects(
 
 async function explainEntry(
   { session }: OperationContext,
-  map: OsdMap,
-  { kind, subject, pool }: { kind: OwnerKind; subject: string; pool: PoolId },
+  kind: OwnerKind,
+  subject: string,
 ): Promise<string> {
   if ((await readRegistrations(session.client, "gateway")).size === 0) return "a running gateway";
   if (kind === "i") return `the upload of ${subject} to end, or to expire after 20 idle minutes`;
   if (kind === "p") return `the multipart upload of ${subject} to be completed or aborted`;
   if (kind !== "x") return `a gateway to convert ${subject}; if this lasts, see kelp health`;
-  if (findPoolProblem(map, pool, { ignoresFullness: true }) === undefined)
-    return "garbage collection to delete the old copies";
-  const name = map.poolSettings.get(pool)?.name;
-  return `pool ${name} to become writable, so that the old copies can be deleted`;
+  return "garbage collection to delete the old copies";
+}
+
+/** Lists the erasure-coded pools of plans that refuse deletions, because too many OSDs are down. */
+export function listReadOnlyPools(map: OsdMap): PoolId[] {
+  const isReadOnly = (pool: PoolId, k: number) =>
+    Array.from({ length: map.pools.get(pool)?.pgNum ?? 0 }, (_, seed) => ({ pool, seed })).some(
+      (pg) => membersOf(placementOf(map).pgToActing(pg)).length <= k,
+    );
+  return Array.from(map.erasureProfiles).flatMap(([pool, { k }]) =>
+    isPlanPool(map, pool) && !isPoolClosed(map, pool) && isReadOnly(pool, k) ? pool : [],
+  );
 }
 
 /**

@@ -42,6 +42,9 @@ const surveyView = json.object({
         "One entry for each pool: that of the applied plan, and then the largest first. For replicas, `k` is 1.",
     },
   ),
+  outNames: json.array(text, {
+    description: "The hosts and OSDs that the inventory omits, because they are out.",
+  }),
   monitorCount: count,
   nearfullRatio: json.number(),
   caveats: json.array(text, { description: "Where the cluster differs from what a plan assumes." }),
@@ -100,9 +103,12 @@ export function surveyCluster(
       "Some pools use only part of the disks, or separate racks. The plan assumes all disks, and separates only hosts.",
   ].filter((caveat) => caveat !== false);
   const inventory = listHosts(osds, sharedRatio);
+  const namesOf = (rows: OsdDf["rows"]) =>
+    new Set(rows.flatMap(({ osd, host }) => [host, `osd.${osd}`]));
   return {
     inventory,
     stored,
+    outNames: [...namesOf(df.rows).difference(namesOf(osds))],
     monitorCount,
     nearfullRatio: df.nearfullRatio,
     caveats,

@@ -10,8 +10,9 @@ export function adviseLayout({ options }: Plan): string | undefined {
   const current = options.find(({ isCurrent }) => isCurrent);
   const best = options.find(({ isRecommended }) => isRecommended);
   if (current === undefined || best === undefined) return undefined;
-  // Spreading a layout over more hosts needs no conversion. The controller does that by itself.
-  if (hasSameCoding(current.layout, best.layout)) return undefined;
+  // The controller adds replicas by itself, but does not spread fragments if that costs much space.
+  const isSpread = hasSameCoding(current.layout, best.layout);
+  if (isSpread && best.layout.k === 1) return undefined;
   const [stronger, weaker] = [findAdvantage(best, current), findAdvantage(current, best)];
   const gain = best.usableBytes / current.usableBytes;
   if (stronger === undefined && gain < MIN_ADVISED_GAIN) return undefined;
@@ -25,7 +26,8 @@ export function adviseLayout({ options }: Plan): string | undefined {
     ...(gain < 1 && percent > 0 ? [space] : []),
   ];
   const cost = costs.length > 0 ? `, but ${costs.join(", and ")}` : "";
-  return `With ${formatLayout(best.layout)} instead of ${formatLayout(current.layout)}, ${benefit}${cost}`;
+  const change = isSpread ? "on more hosts" : `instead of ${formatLayout(current.layout)}`;
+  return `With ${formatLayout(best.layout)} ${change}, ${benefit}${cost}`;
 }
 
 /** Returns what survives more failed hosts or disks with `option` than with `other`. */

@@ -40,7 +40,8 @@ export function changeHardware(inventory: Inventory, { add, remove }: HardwareCh
   let result = inventory;
   for (const name of remove) {
     const isKnown = [...inventory, ...listDisks(inventory)].some((each) => each.name === name);
-    if (!isKnown) throw usageError(`no host or OSD that stores data is named "${name}"`);
+    if (!isKnown)
+      throw usageError(`no host or OSD that stores data is named ${JSON.stringify(name)}`);
     result = withoutItem(result, name);
   }
   const added = add.map(parseHost);

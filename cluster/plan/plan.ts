@@ -33,6 +33,8 @@ export interface Survey {
   readonly inventory: Inventory;
   /** The first entry that is convertible counts as the present layout. */
   readonly stored: readonly StoredData[];
+  /** The hosts and OSDs that the inventory omits because they are out. Removing them changes nothing. */
+  readonly outNames?: readonly string[];
   readonly monitorCount: number;
   readonly nearfullRatio: number;
 }
@@ -95,8 +97,9 @@ export function createPlan(
   requested?: Coding,
 ): Plan {
   const cluster = survey ?? NEW_CLUSTER;
-  const { inventory: before, stored, nearfullRatio } = cluster;
-  const inventory = changeHardware(before, change);
+  const { inventory: before, stored, nearfullRatio, outNames = [] } = cluster;
+  const remove = change.remove.filter((name) => !outNames.includes(name));
+  const inventory = changeHardware(before, { ...change, remove });
   const hasQuorum = countMonitors(cluster, inventory) >= QUORUM_HOSTS;
   const replicas = chooseReplicas(inventory);
   const pools = stored.map((data) => ({ ...data, next: followHardware(data, before, inventory) }));

@@ -3,7 +3,7 @@
  *
  * The controller spreads pools as the cluster grows, so they may need more hosts than a drain
  * leaves. The drain *refits* such a pool: it gives it the layout of a cluster that never had those
- * hosts. The pool stays automatic, and spreads again if the OSDs return.
+ * hosts. The pool stays automatic, so it follows the hardware if the OSDs return.
  */
 import { formatPercent, formatQuantity } from "../../cluster/base/format.ts";
 import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
@@ -31,6 +31,7 @@ import { countOsds, samplePgs } from "./pool-hazards.ts";
 import { hasPlaces, readReplication, shrinkPool, surveyHardware } from "./replication.ts";
 
 export const ADD_HARDWARE = "Add a host or a disk first.";
+const DELETE_POOL = "It holds no data. If you do not need it, delete it with kelp pool rm.";
 export const ACCEPT_REDUCTION = "To continue with less redundancy, add --reduce-redundancy.";
 
 /** A pool that the drain would leave with too few OSDs. */
@@ -155,7 +156,8 @@ function refitFragments(
   const osdCounts = surveyDomains(map, layout, "in");
   if (countPlaces(osdCounts) < size) {
     const problem = `${subject} needs ${size} disks, and ${countPlaces(osdCounts)} would remain`;
-    return refuse(problem, conversion ?? ADD_HARDWARE);
+    const isKept = isEmptied && map.plan?.state === "done";
+    return refuse(problem, isKept ? DELETE_POOL : (conversion ?? ADD_HARDWARE));
   }
   const perDomain = findMinPerDomain(osdCounts, size);
   const domain = map.crush.typeNames.get(layout.domainType);
@@ -197,7 +199,7 @@ function suggestConversion(
   }
   const isStaying = (osd: OsdId) => isOsdIn(map, osd) && !drained.includes(osd);
   const staying = new Set([...map.osds].flatMap(([osd, { host }]) => (isStaying(osd) ? host : [])));
-  // `kelp plan` already leaves out the OSDs that are out, and does not accept their names.
+  // `kelp plan` already leaves out the OSDs that are out.
   const names = drained
     .filter((osd) => isOsdIn(map, osd))
     .map((osd) => {

@@ -6685,6 +6685,7 @@ paths:
                 required:
                   - inventory
                   - stored
+                  - outNames
                   - monitorCount
                   - nearfullRatio
                   - caveats
@@ -6759,6 +6760,11 @@ paths:
                           type: boolean
                     description: "One entry for each pool: that of the applied plan, and then the
                       largest first. For replicas, `k` is 1."
+                  outNames:
+                    type: array
+                    items:
+                      type: string
+                    description: The hosts and OSDs that the inventory omits, because they are out.
                   monitorCount:
                     type: integer
                     minimum: 0

@@ -83,7 +83,8 @@ export class ClientOperations {
     };
     try {
       interval.throwIfEnded();
-      if (isMutation && !interval.hasMinSize) await refuseWrite(this.#context);
+      if (isMutation && !interval.hasMinSize && !isClosedPoolRemoval(this.#context, request))
+        await refuseWrite(this.#context);
       return await running.execute(release);
     } finally {
       release();
@@ -159,6 +160,17 @@ export class ClientOperations {
     await Promise.all([writer.untilSubmittedDurable(), replication.untilAllCommitted()]);
     return missing;
   }
+}
+
+/** A closed pool can be emptied with k members, so that it can be removed after a loss (invariant Y2). */
+function isClosedPoolRemoval(
+  { host, local, interval }: ActiveContext,
+  { operation }: ClientRequest,
+) {
+  const isRemoval = operation.steps.some(({ type }) => type === "remove");
+  return (
+    isRemoval && interval.mapping.erasure !== undefined && isPoolClosed(host.map, local.pg.pool)
+  );
 }
 
 /** Throws instead of returning a failure, because an earlier attempt may have taken effect. */
@@ -513,7 +525,8 @@ class RunningOperation {
 
   async #write(object: OpenObject, plan: WritePlan, release: () => void): Promise<OsdResponse> {
     const { host, local, interval, locks, recovery, replication } = this.#context;
-    assert(interval.hasMinSize, "a PG below min_size must not accept writes");
+    const removesFragments = interval.mapping.erasure !== undefined && !plan.change.exists;
+    assert(interval.hasMinSize || removesFragments, "a PG below min_size must not store data");
     assert(
       locks.isHeld(this.#object.object),
       "an object must stay locked until its write is logged",

@@ -143,11 +143,10 @@ function registerHostRemove(host: Command): void {
       const note = keepsKey
         ? "Its system disk still holds the cluster key; erase it before reuse.\n"
         : "";
-      const refits =
-        "confirmation" in result && result.confirmation ? `; ${result.confirmation}` : "";
+      const mapChange = "mapChange" in result && result.mapChange ? `: ${result.mapChange}` : "";
       await print(flags, result, () => [
         flags.dryRun
-          ? `would remove ${what}${refits}\nDry run: nothing was changed.\n`
+          ? `would remove ${what}${mapChange}\nDry run: nothing was changed.\n`
           : `removed ${what}\n${note}`,
       ]);
     });

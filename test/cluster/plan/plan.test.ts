@@ -283,11 +283,14 @@ describe("the advice to change the layout", () => {
     expect(advise("7x8TB", TB, { k: 3, m: 2 })).toBeUndefined();
   });
 
-  test("is not given if the layout is the recommended one, or only has yet to spread", () => {
+  test("is not given if the layout is the recommended one", () => {
     expect(advise("8TB 8TB 8TB", TB)).toBeUndefined();
     expect(advise(THREE_HOSTS, TB, { k: 3, m: 3 })).toBeUndefined();
-    const layout: Layout = { k: 3, m: 3, perHost: 6, minSize: 4 };
-    expect(advise(THREE_HOSTS, TB, undefined, { layout })).toBeUndefined();
+  });
+
+  test("is given if the controller has not spread the layout over all hosts", () => {
+    const layout: Layout = { k: 2, m: 2, perHost: 2, minSize: 3 };
+    expect(advise("8TB 8TB 8TB 8TB,1TB", TB, undefined, { layout })).toContain("2+2");
   });
 
   test("is not given if the data would not fit", () => {

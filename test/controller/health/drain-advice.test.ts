@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import type { PgRow } from "../../../cluster/message/query.ts";
+import type { Plan } from "../../../cluster/plan/plan.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { followAdvice, waitForCheck } from "../../harness/health-advice.ts";
 import { FaultyCluster, skipTime } from "./faulty-cluster.ts";
@@ -40,6 +41,31 @@ test("goes from five hosts to three with one confirmation", async () => {
   await fastForward(cluster.run("host drain d --yes"));
   await cluster.run("osd safe-to-destroy 5 6");
   await expectIntact();
+});
+
+test("a plan spreads the pool that it reuses, if the controller has not", async () => {
+  const cluster = await FaultyCluster.start(0, 3);
+  for (const host of "aabcd") await cluster.addOsd(host);
+  const readCurrent = async () => {
+    const { options }: Plan = JSON.parse(await cluster.run("plan --json"));
+    return options.find(({ isCurrent }) => isCurrent)?.layout;
+  };
+  await cluster.run("pool create gateway.data 2 --erasure 2+2 --yes");
+  await cluster.kelp("object", "put", "gateway.data", "a", FILE);
+  await cluster.run("pool set gateway.data application s3");
+  await fastForward(cluster.run("host drain d --yes"));
+  await cluster.run("cluster flag set norebalance");
+  await cluster.run("host drain d --cancel");
+  expect(await readCurrent()).toMatchObject({ k: 2, m: 2, perHost: 2 });
+  await fastForward(cluster.run("plan --apply --yes"));
+  expect(await readCurrent()).toMatchObject({ k: 2, m: 2, perHost: 1 });
+});
+
+test("a plan accepts the name of a host that is already out", async () => {
+  const { cluster } = await startWithCodedPool([..."aabbcde"]);
+  await cluster.run("osd out 6");
+  const { inventory } = JSON.parse(await cluster.run("plan --remove e --json"));
+  expect(inventory).toHaveLength(4);
 });
 
 test("data that cannot leave an OSD that is out raises a check", async () => {

@@ -164,11 +164,11 @@ export async function convertFullCluster(world: World): Promise<void> {
   await cluster.expectIntact();
 }
 
-/** After the loss of a host, 3+3 has one fragment to spare. A narrower layout survives two disks again. */
+/** After the loss of a host, 4+2 is read-only. A narrower layout survives two disks again. */
 export async function loseHost(world: World): Promise<void> {
   const cluster = await PlannedCluster.start(world);
   const { site, time } = world;
-  await cluster.apply("3+3");
+  await cluster.apply("4+2");
   await cluster.waitUntilDone();
   for (const [index, { host }] of site.disks.entries())
     if (host === "host2") await site.osds[index]?.kill();

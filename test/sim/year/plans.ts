@@ -33,6 +33,8 @@ const MAX_PADDING_BYTES = 1_000;
 /** Smaller objects are stored in the index, and smaller files are not converted. */
 const MIN_ITEM_BYTES = 70_000;
 const MAX_ITEM_BYTES = 1_400_000;
+/** Just above the default ratio. */
+const BACKFILLFULL_RATIO = 0.91;
 const NAME_COUNT = 4;
 const MAX_STEPS = 60;
 /** The longest time until a gateway or an NFS server starts to convert. */
@@ -268,13 +270,19 @@ async function pause(cluster: PlannedCluster): Promise<void> {
   await cluster.world.site.run(pausePlan, {});
 }
 
-/** Other programs take the free space for a while. */
+/**
+ * Other programs take the free space for a while. They take the last part only after the OSDs have
+ * measured their disks: no OSD can stop in time if a whole disk fills in an instant.
+ */
 async function fillDisks(cluster: PlannedCluster): Promise<void> {
   const { site, prng, time } = cluster.world;
   cluster.world.count("full disks");
-  const ratio = randomPick(prng, [0.91, 0.955, 0.98]);
-  for (const disk of site.disks) disk.foreignBytes = ratio * disk.totalBytes - disk.ownBytes;
-  await time.wait(REACTION_MS);
+  const ratio = randomPick(prng, [BACKFILLFULL_RATIO, 0.955, 0.98]);
+  cluster.world.trace(`the disks fill to ${ratio}`);
+  for (const step of [BACKFILLFULL_RATIO, ratio]) {
+    for (const disk of site.disks) disk.foreignBytes = step * disk.totalBytes - disk.ownBytes;
+    await time.wait(REACTION_MS / 2);
+  }
   await cluster.step();
   for (const disk of site.disks) disk.foreignBytes = 0;
   await time.wait(2 * REACTION_MS);

@@ -79,6 +79,14 @@ export const PLAN_MUTANTS: readonly Mutant[] = [
     killedBy: RETIREMENT,
   },
   {
+    name: "plans/waits-for-lost-host",
+    invariant: "Y2: a closed pool can be emptied with k members.",
+    file: "osd/pg/client-operations.ts",
+    find: "isRemoval && interval.mapping.erasure !== undefined",
+    replace: "isRemoval && interval.mapping.erasure === undefined",
+    killedBy: { scenario: "plan-lost-host", seed: 1 },
+  },
+  {
     name: "plans/reuses-closed-pool",
     invariant: "Y2: a closed pool never opens again.",
     file: "controller/commands/plan.ts",
