@@ -94,15 +94,15 @@ async function previewUnchecked(
   drain: Drain,
 ): Promise<DrainPreview> {
   const { osds, reduceRedundancy } = drain;
-  const canShrink = (pool: PoolId) => map.automaticPools.get(pool) === true;
-  const pools = listUndrainablePools(map, osds);
-  const pool = pools.find((each) => !canShrink(each)) ?? (reduceRedundancy ? undefined : pools[0]);
-  if (pool !== undefined) {
+  const refuse = (pool: PoolId, remedy: string) => {
     const problem = `pool "${map.poolSettings.get(pool)?.name}" would have too few hosts or disks`;
-    const remedy = canShrink(pool) ? ACCEPT_REDUCTION : ADD_HARDWARE;
     const refusal = new OperationError("REJECTED", `${problem}\n  ${remedy}`, { reason: "UNSAFE" });
-    throw explainRefusal(refusal, map, drain);
-  }
+    return explainRefusal(refusal, map, drain);
+  };
+  const pools = listUndrainablePools(map, osds);
+  const fixedPool = pools.find((pool) => !map.automaticPools.get(pool));
+  if (fixedPool !== undefined) throw refuse(fixedPool, ADD_HARDWARE);
+  if (pools[0] !== undefined && !reduceRedundancy) throw refuse(pools[0], ACCEPT_REDUCTION);
   const command = { type: "osdOut", osds, reduceRedundancy } as const;
   return { command, impact: await context.preview({ commands: [command] }) };
 }

@@ -5,7 +5,7 @@ import { formatBytes } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
-import { isPlanPool } from "../../cluster/map/applied-plan.ts";
+import { isPlanPool, isPoolClosed } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { FS_DATA_POOL_NAME, rawFactor } from "../../cluster/map/pool-info.ts";
 import { describeProtectionLoss } from "../../controller/commands/pool-hazards.ts";
@@ -28,6 +28,13 @@ export async function readDefaultPool(context: OperationContext): Promise<string
   const entries = await listCentralConfig(context.session.client);
   if (!entries.some(({ name }) => name === "fs-data-erasure")) return undefined;
   return features.has("release-0-4") ? FS_DATA_POOL_NAME : undefined;
+}
+
+/** Returns the pool for a copy of the file system: its own, unless a plan has closed that. */
+export async function readInheritedPool(context: OperationContext, record: FileSystemRecord) {
+  const [map, pool] = [await context.map(), bulkPoolOf(record)];
+  if (!isPoolClosed(map, pool)) return map.poolSettings.get(pool)?.name;
+  return (await readDefaultPool(context)) ?? FS_SERVICE.poolName;
 }
 
 /** Throws unless the file system may be converted. Returns a function that starts the conversion. */

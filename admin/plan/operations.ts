@@ -28,13 +28,13 @@ import { isOsdIn } from "../../controller/stats/osd-stats.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation, runOperation } from "../core/operation.ts";
 import { requireCli } from "../core/safeguards.ts";
-import { readClasses } from "../s3/config.ts";
 import { getSurvey } from "../space/survey.ts";
 import { json, text } from "../view/json-schema.ts";
-import { listReadOnlyPools, listSourcePools } from "./remainder.ts";
+import { listBlockedPools, listSourcePools } from "./remainder.ts";
 
 const MAX_REMOVED = 1_000;
-const ABANDONMENT = "It deletes the old copies without waiting for the OSDs that are down.";
+const CLOSING_WARNING =
+  "It deletes old copies without the OSDs that are down. Even if those return, they may not make up for another failed disk.";
 const LOSS_CHECKS: readonly string[] = ["PG_LOST", "DATA_LOST", "DATA_DAMAGED", "OBJECT_UNFOUND"];
 
 const progressView = json.object({
@@ -98,25 +98,29 @@ export const applyPlan = defineOperation({
     const command = { type: "planApply", erasure: k > 1 ? { k, m } : undefined, sources } as const;
     const lostOsds = findLostOsds(map, remove, isRepeated);
     const markOuts = lostOsds.length > 0 ? ([{ type: "osdOut", osds: lostOsds }] as const) : [];
-    const abandoned = await findAbandonedPools(context, map, option.layout, lostOsds);
-    if (lostOsds.length + abandoned.length > 0) requireCli(context, "give up OSDs that are down");
+    const poolsToClose = await findPoolsToClose(context, map, option.layout, remove);
+    if (lostOsds.length + poolsToClose.length > 0)
+      requireCli(context, "give up OSDs that are down");
     const loss = await findLoss(context, [...markOuts, { ...command, confirm: false }]);
     const name = formatCoding(option.layout);
     if (loss !== undefined) requireCli(context, `apply ${name}, because ${loss}`);
+    const warnings = [
+      ...(poolsToClose.length > 0 ? [CLOSING_WARNING] : []),
+      ...(loss ? [`Afterwards, ${loss}.`] : []),
+    ];
     const consequences = [
       `this converts objects and files to ${name}.`,
       ...(lostOsds.length > 0 ? [`It first marks ${osdNames(lostOsds)} out.`] : []),
-      ...(abandoned.length > 0 ? [ABANDONMENT] : []),
-      ...(loss ? [`Afterwards, ${loss}.`] : []),
+      ...warnings,
       ...describeMovement(option, plan),
       ...survey.exceptions,
     ];
-    context.caller.confirm?.(consequences.join(" "), loss);
+    context.caller.confirm?.(consequences.join(" "), warnings.join(" "));
     // The announcement comes first, because a repeated request would find no loss (invariant A15).
     if (loss) await context.announce("protection", `is applying ${name}; ${loss}`);
     for (const markOut of markOuts) await context.execute(markOut);
     await context.execute({ ...command, confirm: loss !== undefined });
-    for (const pool of abandoned) await context.execute({ type: "planClosePool", pool });
+    for (const pool of poolsToClose) await context.execute({ type: "planClosePool", pool });
     if (!option.isCurrent) await spreadTargets(context, option.layout);
     return await recordProgress(context);
   },
@@ -140,14 +144,14 @@ export const pausePlan = defineOperation({
   audit: "controller",
 });
 
-/** The current and the recommended layout can have the same coding, on different numbers of hosts. */
+/** Returns the option to apply. Two options can have the same coding, on different numbers of hosts. */
 function chooseOption({ options }: Plan, coding: Coding | undefined, isResumed: boolean) {
   if (coding === undefined) return options.find(({ isRecommended }) => isRecommended);
   const matching = options.filter(({ layout }) => hasSameCoding(layout, coding));
   return matching.find((each) => (isResumed ? each.isCurrent : each.isRecommended)) ?? matching[0];
 }
 
-/** A reused pool may be on fewer hosts than planned: the controller never gives up much space unasked. */
+/** Spreads reused target pools over all hosts. The controller does not, if that costs much space. */
 async function spreadTargets(context: OperationContext, { perHost }: Layout): Promise<void> {
   const map = await context.map();
   for (const [pool, { name }] of map.poolSettings) {
@@ -159,26 +163,30 @@ async function spreadTargets(context: OperationContext, { perHost }: Layout): Pr
 }
 
 /**
- * Returns the pools that the plan must close at once, because they can never become writable again
- * (invariant Y2). There are none while any down OSD is still expected to return.
+ * Returns the pools that must be closed at once, so that they accept deletions (invariant Y2). There
+ * are none unless `remove` gives up a down OSD, and no other down OSD is expected to return.
  */
-async function findAbandonedPools(
+async function findPoolsToClose(
   context: OperationContext,
   map: OsdMap,
   target: Coding,
-  lostOsds: readonly OsdId[],
+  remove: readonly string[],
 ): Promise<PoolId[]> {
-  if (listDownAndIn(map).some(([osd]) => !lostOsds.includes(osd))) return [];
-  const classPools = new Set((await readClasses(context.session.client)).values());
-  return listReadOnlyPools(map).filter((pool) => {
-    const [settings, profile] = [map.poolSettings.get(pool), map.erasureProfiles.get(pool)];
-    if (settings === undefined || profile === undefined) return false;
-    return !hasSameCoding(profile, target) && !settings.nodelete && !classPools.has(settings.name);
-  });
+  const { named, awaited } = classifyDownOsds(map, remove);
+  if (named.length === 0 || awaited.length > 0) return [];
+  const blocked = await listBlockedPools(context, map, target);
+  return blocked.flatMap(({ pool, nodelete }) => (nodelete ? [] : pool));
 }
 
-function listDownAndIn(map: OsdMap) {
-  return [...map.osds].filter(([osd, { up }]) => !up && isOsdIn(map, osd));
+/** `named` are the down OSDs that `remove` gives up. `awaited` are the other down OSDs that are in. */
+function classifyDownOsds(map: OsdMap, remove: readonly string[]) {
+  const [named, awaited]: [OsdId[], OsdId[]] = [[], []];
+  for (const [osd, { up, host }] of map.osds) {
+    if (up) continue;
+    if (remove.includes(host) || remove.includes(`osd.${osd}`)) named.push(osd);
+    else if (isOsdIn(map, osd)) awaited.push(osd);
+  }
+  return { named, awaited };
 }
 
 /** A nearly full cluster may apply a layout that relieves it. */
@@ -207,15 +215,11 @@ function checkReadable({ health, pgStates }: ClusterStatus): void {
  * Throws if any other is down, unless the plan only continues.
  */
 function findLostOsds(map: OsdMap, remove: readonly string[], isRepeated: boolean): OsdId[] {
-  const down = listDownAndIn(map);
-  const lost = down.filter(
-    ([osd, { host }]) => remove.includes(host) || remove.includes(`osd.${osd}`),
-  );
-  const others = down.filter((each) => !lost.includes(each)).map(([osd]) => osd);
-  if (others.length === 0 || isRepeated) return lost.map(([osd]) => osd);
-  const names = [...remove, ...others.map((osd) => `osd.${osd}`)].join(" ");
+  const { named, awaited } = classifyDownOsds(map, remove);
+  if (awaited.length === 0 || isRepeated) return named.filter((osd) => isOsdIn(map, osd));
+  const names = [...remove, ...awaited.map((osd) => `osd.${osd}`)].join(" ");
   const hint = `Start them first. If they are lost for good, run kelp plan --remove ${names}`;
-  throw errorWithHint("REJECTED", `some OSDs are down: ${osdNames(others)}`, hint);
+  throw errorWithHint("REJECTED", `some OSDs are down: ${osdNames(awaited)}`, hint);
 }
 
 /** Previews the commands. Returns the reduction in failure tolerance, if any. */

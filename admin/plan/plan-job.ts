@@ -14,6 +14,7 @@ import { type PlanProgress, writePlanProgress } from "../../cluster/coordination
 import type { Job } from "../../cluster/jobs/job-runner.ts";
 import { formatTarget, isFormerPool, isPoolClosed } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { parseCoding } from "../../cluster/plan/layout.ts";
 import type { LeaderJobContext } from "../../controller/daemon/start-controller.ts";
 import { OperationContext, openOsds, type Session } from "../core/context.ts";
 import { ProgressEstimate } from "../core/progress-estimate.ts";
@@ -21,7 +22,7 @@ import { readClasses } from "../s3/config.ts";
 import {
   convertFileSystems,
   findUnfinishedObjects,
-  listReadOnlyPools,
+  listBlockedPools,
   measureObjects,
   type PlannedMap,
 } from "./remainder.ts";
@@ -139,7 +140,10 @@ export class PlanJob implements Job {
       if (!isCurrent()) throw new OperationError("INTERRUPTED", "the plan has changed");
     };
     const misplaced = files.waitsFor ?? (await findUnfinishedObjects(context, map, checkCurrent));
-    observation.waitsFor = misplaced ?? (await retirePools(context, map, observation.wasClean));
+    observation.waitsFor =
+      misplaced === undefined
+        ? await retirePools(context, map, observation.wasClean)
+        : ((await explainBlockedPool(context, map)) ?? misplaced);
     observation.wasClean = misplaced === undefined;
     observation.nextSearchAtMs = clock.nowMs() + PAUSE_FACTOR * (clock.nowMs() - nowMs);
     if (observation.waitsFor !== undefined) return false;
@@ -189,15 +193,19 @@ export class PlanJob implements Job {
   }
 }
 
-function describeState(map: OsdMap, { waitsFor, estimate }: Observation): string {
-  const [readOnly] = waitsFor ? listReadOnlyPools(map) : [];
-  if (readOnly !== undefined) {
-    const remedy = "if they are lost for good, run kelp plan --apply --remove HOST";
-    return `waiting for the OSDs of pool ${map.poolSettings.get(readOnly)?.name}; ${remedy}`;
-  }
-  const isShort = map.osds
-    .values()
-    .some(({ fullness }) => ["backfillfull", "full"].includes(fullness));
+/** Returns what the plan waits for if a former pool refuses the deletion of the old copies. */
+async function explainBlockedPool(context: OperationContext, map: PlannedMap) {
+  const layout = formatTarget(map);
+  const [blocked] = await listBlockedPools(context, map, parseCoding(layout));
+  if (blocked === undefined) return undefined;
+  const remedy = blocked.nodelete
+    ? "clear its nodelete flag"
+    : `run kelp plan --apply --layout ${layout} --remove HOST`;
+  return `the OSDs of pool ${blocked.name}; if they are lost, ${remedy}`;
+}
+
+function describeState({ osds }: OsdMap, { waitsFor, estimate }: Observation): string {
+  const isShort = osds.values().some(({ fullness }) => ["backfillfull", "full"].includes(fullness));
   const state = waitsFor ? `waiting for ${waitsFor}` : estimate.label;
   return [isShort ? "slowed down by full disks" : "", state].filter(Boolean).join(", ");
 }

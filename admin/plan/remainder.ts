@@ -11,9 +11,11 @@ import {
 } from "../../cluster/map/applied-plan.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import type { PgId } from "../../cluster/map/pg-id.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import { sumBy } from "../../cluster/plan/inventory.ts";
+import { type Coding, hasSameCoding } from "../../cluster/plan/layout.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { bulkPoolOf, type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
 import type { Counters } from "../../fs/store/schema.ts";
@@ -122,15 +124,23 @@ async function explainEntry(
   return "garbage collection to delete the old copies";
 }
 
-/** Lists the erasure-coded pools of plans that refuse deletions, because too many OSDs are down. */
-export function listReadOnlyPools(map: OsdMap): PoolId[] {
-  const isReadOnly = (pool: PoolId, k: number) =>
-    Array.from({ length: map.pools.get(pool)?.pgNum ?? 0 }, (_, seed) => ({ pool, seed })).some(
-      (pg) => membersOf(placementOf(map).pgToActing(pg)).length <= k,
-    );
-  return Array.from(map.erasureProfiles).flatMap(([pool, { k }]) =>
-    isPlanPool(map, pool) && !isPoolClosed(map, pool) && isReadOnly(pool, k) ? pool : [],
-  );
+/**
+ * Lists the open erasure-coded pools from which a plan to `target` must delete data, but which have
+ * too few OSDs for that, even after backfill.
+ */
+export async function listBlockedPools(context: OperationContext, map: OsdMap, target: Coding) {
+  const classPools = new Set((await readClasses(context.session.client)).values());
+  const placement = placementOf(map);
+  const countMembers = (pg: PgId) =>
+    new Set([...membersOf(placement.pgToActing(pg)), ...membersOf(placement.pgToUp(pg))]).size;
+  return [...map.poolSettings].flatMap(([pool, { name, nodelete, minSize }]) => {
+    const profile = map.erasureProfiles.get(pool);
+    if (profile === undefined || hasSameCoding(profile, target)) return [];
+    if (!isPlanPool(map, pool) || isPoolClosed(map, pool) || classPools.has(name)) return [];
+    const seeds = Array.from({ length: map.pools.get(pool)?.pgNum ?? 0 }, (_, seed) => seed);
+    const isBlocked = seeds.some((seed) => countMembers({ pool, seed }) < minSize);
+    return isBlocked ? { pool, name, nodelete } : [];
+  });
 }
 
 /**

@@ -31,7 +31,8 @@ export const appliedPlan = record({
   filePool: optional(poolIdCodec),
   /**
    * The pools that plans have created, and the default pools that are erasure-coded. Each is removed
-   * once it is a former pool and empty. A closed pool accepts no new data (invariant Y2).
+   * once it is a former pool and empty. A closed pool accepts no new data, but may still hold live data
+   * (invariant Y2).
    */
   removablePools: sortedMap(poolIdCodec, oneOf("open", "closed"), { max: MAX_PLAN_POOLS }),
 });

@@ -199,15 +199,11 @@ function suggestConversion(
   }
   const isStaying = (osd: OsdId) => isOsdIn(map, osd) && !drained.includes(osd);
   const staying = new Set([...map.osds].flatMap(([osd, { host }]) => (isStaying(osd) ? host : [])));
-  // `kelp plan` already leaves out the OSDs that are out.
-  const names = drained
-    .filter((osd) => isOsdIn(map, osd))
-    .map((osd) => {
-      const { host = "" } = map.osds.get(osd) ?? {};
-      return staying.has(host) || !/^\w[\w.-]*$/.test(host) ? `osd.${osd}` : host;
-    });
-  const removal = names.length === 0 ? "" : ` --remove ${[...new Set(names)].join(" ")}`;
-  return `Convert its data first: kelp plan${removal} --apply`;
+  const names = drained.map((osd) => {
+    const { host = "" } = map.osds.get(osd) ?? {};
+    return staying.has(host) || !/^\w[\w.-]*$/.test(host) ? `osd.${osd}` : host;
+  });
+  return `Convert its data first: kelp plan --remove ${[...new Set(names)].join(" ")} --apply`;
 }
 
 /** Refuses a drain that would stall, because a disk that receives data would refuse more backfill. */

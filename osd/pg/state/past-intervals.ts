@@ -15,8 +15,9 @@ import { MAX_PAST_INTERVALS, type PastInterval, type PgHistory, type PgInfo } fr
 export const PRUNE_THRESHOLD = 256;
 
 /**
- * The fewest members with which a PG serves clients. An erasure-coded PG with k members only reads,
- * but it holds leases and selects the authoritative log, so later peering must query it too.
+ * The fewest members with which a PG serves clients. An erasure-coded PG with k members stores nothing
+ * new. It holds leases, selects the authoritative log and may log deletions (invariant Y2), so later
+ * peering must query it too.
  */
 export function minActiveSize({ erasure, minSize }: PgMapping): number {
   return erasure?.k ?? minSize;

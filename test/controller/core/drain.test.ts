@@ -113,7 +113,7 @@ describe("a refusal names the pool and one remedy", () => {
     const name = cluster.map.osds.get(osdId(0))?.host;
     expect(findRemedy(cluster, drain(0), DATA)).toEqual([`kelp plan --remove ${name} --apply`]);
     cluster.force({ type: "osdOut", osds: osdsOf(0) });
-    expect(findRemedy(cluster, drain(0), DATA)).toEqual(["kelp plan --apply"]);
+    expect(findRemedy(cluster, drain(0), DATA)).toEqual([`kelp plan --remove ${name} --apply`]);
   });
 
   test("no plan for a pool that a plan would not convert", () => {
