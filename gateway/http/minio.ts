@@ -79,6 +79,8 @@ export function explainAdminFailure({ rawPath }: HttpRequest, error: unknown): u
 export function rejectExtensions({ headers }: HttpRequest, { key, query }: Route): void {
   if (headers["x-minio-extract"] === "true")
     throw unsupported("access to ZIP archives", "Download the archive with kelp s3 cp.");
+  if (headers["x-amz-meta-snowball-auto-extract"] === "true")
+    throw unsupported("extraction of tar archives", "Upload the files with kelp s3 cp.");
   if (key !== undefined && headers["x-minio-force-delete"] === "true")
     throw unsupported("forced deletion", "Use kelp s3 rm, or mc rm --versions.");
   if (key === undefined && query.has("events"))

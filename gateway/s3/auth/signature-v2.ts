@@ -117,15 +117,23 @@ function stringToSign(method: string, headers: Headers, date: string, resource: 
 
 /** Returns the forms in which a client may have signed the bucket, the key and the subresources. */
 function listCanonicalResources({ rawPath, parameters, hostBucket }: ResourceV2): string[] {
-  const query = formatSubresources(parameters);
+  // minio-go sends "?uploads=" and signs "?uploads".
+  const bare = parameters.map((each) => (each.value === "" ? { ...each, value: undefined } : each));
+  const queries = [...new Set([formatSubresources(parameters), formatSubresources(bare)])];
+  return listCanonicalPaths(rawPath, hostBucket).flatMap((path) =>
+    queries.map((query) => path + query),
+  );
+}
+
+function listCanonicalPaths(rawPath: string, hostBucket: string | undefined): string[] {
   if (hostBucket !== undefined) {
     if (/[/?]/.test(hostBucket))
       throw invalidArgument("Host", hostBucket, 'A host name must not contain "/" or "?".');
-    return [`/${hostBucket}${rawPath}${query}`];
+    return [`/${hostBucket}${rawPath}`];
   }
   // Some clients sign a bucket path with a trailing slash that they do not send.
   const isBucket = /^\/[^/]+$/.test(rawPath);
-  return isBucket ? [rawPath + query, `${rawPath}/${query}`] : [rawPath + query];
+  return isBucket ? [rawPath, `${rawPath}/`] : [rawPath];
 }
 
 function formatSubresources(parameters: readonly QueryParameter[]): string {

@@ -31,6 +31,8 @@ import { storedTags } from "../protocol/tagging.ts";
 import { type ApiCall, NO_CONTENT, OK, type S3Response, xmlResponse } from "./call.ts";
 import { getAccessSettings, storedAcl, storedOwnership } from "./stored-settings.ts";
 
+const BUCKETS_PARAMETERS = ["prefix", "bucket-region", "max-buckets", "continuation-token"];
+
 export async function listBuckets(call: ApiCall): Promise<S3Response> {
   call.authorizeIdentity("s3:ListAllMyBuckets");
   const { user } = call.options;
@@ -54,7 +56,10 @@ export async function listBuckets(call: ApiCall): Promise<S3Response> {
   }
   const next = buckets.length > limit ? buckets[limit - 1]?.position : undefined;
   const page = { owner, buckets: buckets.slice(0, limit), next, prefix: query.prefix };
-  return xmlResponse(bucketsXml(page), { [REPLICA_HEADER]: "1" });
+  const isPaginated = BUCKETS_PARAMETERS.some((name) => call.query.has(name));
+  return xmlResponse(bucketsXml(isPaginated ? { ...page, region } : page), {
+    [REPLICA_HEADER]: "1",
+  });
 }
 
 export async function createBucket(call: ApiCall): Promise<S3Response> {
@@ -66,7 +71,7 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
   const { location, tags } = readBucketConfiguration(await call.readDocument());
   await gateway.quotas.checkAllowance(requester);
   call.checkAccessKey();
-  checkLocation(location, [gateway.region, "default", ""]);
+  const isOtherRegion = checkLocation(location, gateway.region);
   const ownership = readOwnershipHeader(headers["x-amz-object-ownership"]);
   const { id: owner } = requester;
   const acl = newBucketAcl({ headers, accounts: gateway.users, owner, ownership });
@@ -96,7 +101,7 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
     const author = formatRequester(owner, call.describeRequest().sourceAddress);
     await gateway.buckets.create({ ...bucket, author, declinesHistory });
   } catch (error) {
-    if (!isServiceError(error, "BUCKET_ALREADY_OWNED")) throw error;
+    if (isOtherRegion || !isServiceError(error, "BUCKET_ALREADY_OWNED")) throw error;
     // As in us-east-1, re-creating your own bucket succeeds, provided that the ACL is the same.
     const existing = await gateway.buckets.get({ tenant, name });
     if (isLockEnabled && !hasObjectLock(existing)) throw error;

@@ -48,17 +48,19 @@ async function copyToObject(
   const tags = replacesTags
     ? readTaggingHeader(headers["x-amz-tagging"])
     : copiedTags(call, source);
-  call.addParameters({
-    tags,
-    metadataDirective: headers["x-amz-metadata-directive"],
-    ...(!replacesHeaders && { redirectLocation: source.metadata.headers.get(REDIRECT_HEADER) }),
-  });
+  call.addParameters({ tags, metadataDirective: headers["x-amz-metadata-directive"] });
   const bucket = await call.authorizeBucket();
   const settings = readObjectSettings(call, bucket);
   const isSelf = source.bucket.id === bucket.id && source.key === key;
   const isEncrypted = settings.encryption !== undefined || hasDefaultEncryption(bucket);
+  const redirect = settings.headers.get(REDIRECT_HEADER);
+  const changesEncryption = isEncrypted || source.metadata.envelope?.mode === "SSE-C";
   const hasChanges =
-    replacesHeaders || replacesTags || isEncrypted || headers["x-amz-storage-class"] !== undefined;
+    replacesHeaders ||
+    replacesTags ||
+    changesEncryption ||
+    redirect !== undefined ||
+    headers["x-amz-storage-class"] !== undefined;
   if (isSelf && source.isCurrent && !hasChanges) throw illegalCopy();
   const { summary, extras } = source.version;
   if (extras?.largeObject !== undefined) {
@@ -74,6 +76,9 @@ async function copyToObject(
   const inherited = new Map(source.metadata.headers);
   // Only Swift checks that the writer of a manifest may read its segments (invariant G13).
   if (!isSelf) inherited.delete(DYNAMIC_MANIFEST);
+  // As in S3, a copy has only the website redirect of its request.
+  if (redirect === undefined) inherited.delete(REDIRECT_HEADER);
+  else inherited.set(REDIRECT_HEADER, redirect);
   const checksummer = startChecksum(checksumToCompute(call, source));
   // A copy is a single-part object, so clients expect its ETag to be the MD5 of its data.
   // The ETag of an encrypted version from another server may only look like an MD5.

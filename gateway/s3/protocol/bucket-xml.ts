@@ -14,6 +14,8 @@ import { encodeToken } from "./listing-query.ts";
 import { type Owner, ownerXml } from "./listing-xml.ts";
 import { MAX_BUCKET_TAGS, readTag, type Tags, validateTags } from "./tagging.ts";
 
+const AMAZON_LOCATION = /^(?:EU|[a-z]{2,4}(?:-[a-z]{1,16}){1,3}-\d{1,2})$/;
+
 export interface ListedBucket {
   readonly name: string;
   readonly createdMs: number;
@@ -26,20 +28,25 @@ export interface BucketsPage {
   readonly next: string | undefined;
   /** Echoed from the request. */
   readonly prefix: string | undefined;
+  /** Shown for each bucket. S3 does so only if the request has a parameter. */
+  readonly region?: string | undefined;
 }
 
-export function bucketsXml({ owner, buckets, next, prefix }: BucketsPage): XmlNode {
+export function bucketsXml({ owner, buckets, next, prefix, region }: BucketsPage): XmlNode {
   const content: readonly XmlNode[] = [
     ownerXml("Owner", owner),
-    ["Buckets", buckets.map(bucketXml)],
+    ["Buckets", buckets.map((bucket) => bucketXml(bucket, region))],
     ...optionalNode("Prefix", prefix),
     ...optionalNode("ContinuationToken", next && encodeToken({ key: next, isCommonPrefix: false })),
   ];
   return ["ListAllMyBucketsResult", content];
 }
 
-function bucketXml({ name, createdMs }: ListedBucket): XmlNode {
-  return ["Bucket", fieldsXml({ Name: name, CreationDate: formatIsoTime(createdMs) })];
+function bucketXml({ name, createdMs }: ListedBucket, region: string | undefined): XmlNode {
+  return [
+    "Bucket",
+    fieldsXml({ Name: name, CreationDate: formatIsoTime(createdMs), BucketRegion: region }),
+  ];
 }
 
 export interface UserUsage {
@@ -88,8 +95,13 @@ export function readBucketConfiguration(body: string | Uint8Array): BucketConfig
   };
 }
 
-export function checkLocation(location: string | undefined, regions: readonly string[]): void {
-  if (location === undefined || regions.includes(location)) return;
+/**
+ * Returns whether the location names another region than the gateway's. Like S3's global endpoint,
+ * only a gateway in us-east-1 accepts that.
+ */
+export function checkLocation(location: string | undefined, region: string): boolean {
+  if (location === undefined || [region, "default", ""].includes(location)) return false;
+  if (region === "us-east-1" && AMAZON_LOCATION.test(location)) return true;
   const details = { LocationConstraint: location };
   throw new S3Error("InvalidLocationConstraint", undefined, { details });
 }

@@ -48,6 +48,7 @@ test.each([
   ["GET", "/bucket?events=b&events=a&ping=10", {}],
   ["GET", "/bucket?replication-metrics=2", {}],
   ["GET", "/bucket?prefix=a.zip/", { "x-minio-extract": "true" }],
+  ["PUT", "/bucket/a.tar", { "x-amz-meta-snowball-auto-extract": "true" }],
   ["DELETE", "/bucket/key", { "x-minio-force-delete": "true" }],
 ])("refuses %s %s %j", async (method, path, headers) => {
   const alice = (await startBucket()).caller();

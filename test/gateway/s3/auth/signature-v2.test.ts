@@ -63,6 +63,14 @@ test("accepts a bucket path that was signed with a trailing slash", () => {
   verify(request, "htDYFYduRNen8P9ZfE/s9SuKy0U=", undefined);
 });
 
+test("accepts an empty subresource that was signed without its equals sign", () => {
+  const signature = "c2WLPFtWHVgbEmeEG93a4cG37dM=";
+  verify({ ...getAcl, rawQuery: "acl=" }, signature, "johnsmith");
+  expect(() => verify({ ...getAcl, rawQuery: "acl=x" }, signature, "johnsmith")).toThrow(
+    withCode("SignatureDoesNotMatch"),
+  );
+});
+
 test("parses the header and requires a date", () => {
   const date = "Tue, 27 Mar 2007 21:00:00 +0000";
   expect(parseHeaderV2({ date }, "a:b:c=", MARCH_27)).toEqual({

@@ -49,6 +49,8 @@ test("paginates ListBuckets", async () => {
   for (const name of ["b-2", "a-1", "b-1", "b-3"]) await alice.put(`/${name}`);
   const first = await alice.get("/?prefix=b-&max-buckets=2");
   expect(first.all("Name")).toEqual(["b-1", "b-2"]);
+  expect(first.all("BucketRegion")).toEqual(["us-east-1", "us-east-1"]);
+  expect((await alice.get("/")).all("BucketRegion")).toEqual([]);
   const token = encodeURIComponent(first.one("ContinuationToken"));
   const rest = await alice.get(`/?prefix=b-&max-buckets=2&continuation-token=${token}`);
   expect([rest.all("Name"), rest.one("ContinuationToken")]).toEqual([["b-3"], ""]);
@@ -62,6 +64,8 @@ test("validates and reports the bucket location", async () => {
     `<CreateBucketConfiguration><LocationConstraint>${region}</LocationConstraint></CreateBucketConfiguration>`;
   expect((await alice.put("/bucket", at("mars"))).status).toBe(400);
   expect((await alice.put("/bucket", at("us-east-1"))).outcome).toBe("200");
+  expect((await alice.put("/west", at("us-west-2"))).outcome).toBe("200");
+  expect((await alice.put("/west", at("us-west-2"))).outcome).toBe("409 BucketAlreadyOwnedByYou");
   expect((await alice.get("/bucket?location")).outcome).toBe("200");
   expect((await alice.head("/bucket")).headers["x-amz-bucket-region"]).toBe("us-east-1");
   expect((await alice.head("/other")).status).toBe(404);
@@ -150,9 +154,9 @@ test("rejects a directory bucket configuration", () => {
 });
 
 test("validates the location, and reports us-east-1 as empty", () => {
-  expect(() => checkLocation(undefined, ["default"])).not.toThrow();
-  expect(() => checkLocation("default", ["default"])).not.toThrow();
-  expect(() => checkLocation("eu-west-9", ["default"])).toThrow(
+  expect(() => checkLocation(undefined, "default")).not.toThrow();
+  expect(() => checkLocation("default", "default")).not.toThrow();
+  expect(() => checkLocation("eu-west-9", "default")).toThrow(
     withCode("InvalidLocationConstraint"),
   );
   expectXml(locationXml("default"), "<LocationConstraint xmlns>default</LocationConstraint>");

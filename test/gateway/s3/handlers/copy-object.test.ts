@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-values.ts";
+import { customerKeyHeaders } from "./customer-key.ts";
 import { ENABLE_VERSIONING, startBucket } from "./gateway-fixture.ts";
 
 const from = (source: string) => ({ "x-amz-copy-source": source });
@@ -26,6 +27,25 @@ test("copying an object onto itself is rejected unless the request changes somet
   await alice.put("/bucket/key", "", { ...from("/bucket/key"), ...replacing });
   const found = await alice.get("/bucket/key");
   expect([found.text, found.headers["x-amz-meta-a"]]).toEqual(["key", "new"]);
+});
+
+test("a copy has the website redirect of its request, and not that of its source", async () => {
+  const alice = (await startBucket("key")).caller();
+  const name = "x-amz-website-redirect-location";
+  await alice.put("/bucket/key", "", { ...from("/bucket/key"), [name]: "/new" });
+  await alice.put("/bucket/copy", "", from("/bucket/key"));
+  expect((await alice.head("/bucket/key")).headers[name]).toBe("/new");
+  const copy = await alice.head("/bucket/copy");
+  expect([copy.status, copy.headers[name]]).toEqual([200, undefined]);
+});
+
+test("copying an object onto itself can remove its customer key", async () => {
+  const alice = (await startBucket()).caller();
+  await alice.put("/bucket/key", "secret", customerKeyHeaders("a"));
+  expect((await alice.get("/bucket/key")).status).toBe(400);
+  const sourceKey = customerKeyHeaders("a", "x-amz-copy-source-server-side-encryption");
+  await alice.put("/bucket/key", "", { ...from("/bucket/key"), ...sourceKey });
+  expect((await alice.get("/bucket/key")).text).toBe("secret");
 });
 
 test("requires an existing, readable source and satisfied conditions", async () => {

@@ -8,6 +8,7 @@ import { completionXml } from "./s3-caller.ts";
 
 const DENIED = "403 AccessDenied";
 const EVERYONE = "http://acs.amazonaws.com/groups/global/AllUsers";
+const REDIRECT = "x-amz-website-redirect-location";
 const COPY = { "x-amz-copy-source": "bucket/key" };
 
 /** Allows everything to everyone, except for `Action` under `Condition`. */
@@ -62,12 +63,7 @@ test.each<[string, string, string, Record<string, string>]>([
   ["s3:RequestObjectTag/a", "DELETE", "/key?tagging", { "x-amz-tagging": "a=1" }],
   ["s3:x-amz-acl", "DELETE", "/key", { "x-amz-acl": "private" }],
   [`s3:${SSE}`, "DELETE", "/key", { [SSE]: "AES256" }],
-  [
-    "s3:x-amz-website-redirect-location",
-    "PUT",
-    "/copy",
-    { ...COPY, "x-amz-website-redirect-location": "/" },
-  ],
+  [`s3:${REDIRECT}`, "PUT", "/copy", COPY],
 ])("%s is null for %s %s", async (key, method, path, headers) => {
   const { alice } = await startDenying(method === "PUT" ? "s3:PutObject" : "s3:*", {
     Null: { [key]: true },
@@ -81,6 +77,7 @@ test.each<[string, string, string, string, Record<string, string>]>([
   ["s3:max-keys", "7", "GET", "?max-keys=007", {}],
   ["s3:x-amz-storage-class", "STANDARD", "PUT", "/new", {}],
   ["s3:x-amz-copy-source", "bucket/key", "PUT", "/new", { "x-amz-copy-source": ":bucket/%6bey" }],
+  [`s3:${REDIRECT}`, "/", "PUT", "/new", { ...COPY, [REDIRECT]: "/" }],
   ["s3:VersionId", "null", "PUT", "/new", { "x-amz-copy-source": "bucket/key?versionId=null" }],
   ["s3:x-amz-acl", "public-read", "PUT", "/new", { "x-amz-grant-read": `uri=${EVERYONE}` }],
 ])("%s is %j however the request spells it", async (key, value, method, path, headers) => {
