@@ -224,7 +224,8 @@ export const cancelDrain = defineMapChange(
   "host.drain.cancel",
   "Mark a host's OSDs in again",
   async (context, { host }) => {
-    const [osds, map] = [await requireOsds(context, host), await context.map()];
+    const osds = await requireOsds(context, host);
+    const map = await context.map();
     // On a running host, an OSD that is down has failed, and is out for that reason.
     const running = osds.filter((osd) => map.osds.get(osd)?.up);
     return { type: "osdIn", osds: running.length > 0 ? running : osds };

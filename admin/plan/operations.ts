@@ -152,14 +152,18 @@ function chooseOption({ options }: Plan, coding: Coding | undefined, isResumed: 
 }
 
 /** Spreads reused target pools over all hosts. The controller does not, if that costs much space. */
-async function spreadTargets(context: OperationContext, { perHost }: Layout): Promise<void> {
-  const map = await context.map();
-  for (const [pool, { name }] of map.poolSettings) {
-    const isTarget = pool === map.plan?.objectPool || pool === map.plan?.filePool;
-    if (!isTarget || !map.erasureProfiles.has(pool) || map.pinnedPools.has(pool)) continue;
-    if ((layoutOf(map, pool)?.perDomain ?? 0) <= perHost) continue;
+async function spreadTargets(context: OperationContext, layout: Layout): Promise<void> {
+  for (const name of listCrowdedTargets(await context.map(), layout))
     await context.execute({ type: "poolSet", name, rule: AUTOMATIC_RULE, confirm: false });
-  }
+}
+
+/** Names the automatic target pools that allow more fragments per host than the layout does. */
+function listCrowdedTargets(map: OsdMap, { perHost }: Layout): string[] {
+  return [...map.poolSettings].flatMap(([pool, { name }]) => {
+    const isTarget = pool === map.plan?.objectPool || pool === map.plan?.filePool;
+    if (!isTarget || !map.erasureProfiles.has(pool) || map.pinnedPools.has(pool)) return [];
+    return (layoutOf(map, pool)?.perDomain ?? 0) > perHost ? name : [];
+  });
 }
 
 /**

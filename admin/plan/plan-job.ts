@@ -140,10 +140,12 @@ export class PlanJob implements Job {
       if (!isCurrent()) throw new OperationError("INTERRUPTED", "the plan has changed");
     };
     const misplaced = files.waitsFor ?? (await findUnfinishedObjects(context, map, checkCurrent));
-    observation.waitsFor =
-      misplaced === undefined
-        ? await retirePools(context, map, observation.wasClean)
-        : ((await explainBlockedPool(context, map)) ?? misplaced);
+    if (misplaced === undefined) {
+      observation.waitsFor = await retirePools(context, map, observation.wasClean);
+    } else {
+      const blockedPool = await explainBlockedPool(context, map);
+      observation.waitsFor = blockedPool ?? misplaced;
+    }
     observation.wasClean = misplaced === undefined;
     observation.nextSearchAtMs = clock.nowMs() + PAUSE_FACTOR * (clock.nowMs() - nowMs);
     if (observation.waitsFor !== undefined) return false;

@@ -16,8 +16,11 @@ export function adviseLayout({ options }: Plan): string | undefined {
   const [stronger, weaker] = [findAdvantage(best, current), findAdvantage(current, best)];
   const gain = best.usableBytes / current.usableBytes;
   if (stronger === undefined && gain < MIN_ADVISED_GAIN) return undefined;
-  const describe = (kind: keyof Survival) =>
-    `${kind} would survive the loss of ${formatTolerance(best.survival[kind])} (now ${formatTolerance(current.survival[kind])})`;
+  const describe = (kind: keyof Survival) => {
+    const after = formatTolerance(best.survival[kind]);
+    const before = formatTolerance(current.survival[kind]);
+    return `${kind} would survive the loss of ${after} (now ${before})`;
+  };
   const percent = Math.round(100 * Math.abs(gain - 1));
   const space = `objects and files would have ${percent}% ${gain < 1 ? "less" : "more"} space`;
   const benefit = stronger ? describe(stronger) : space;
