@@ -11,7 +11,12 @@ import { FS_DATA_POOL_NAME, rawFactor } from "../../cluster/map/pool-info.ts";
 import { describeProtectionLoss } from "../../controller/commands/pool-hazards.ts";
 import { type FileSystemEnvironment, FS_SERVICE } from "../../fs/catalog/environment.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
-import { bulkPoolOf, checkComplete, type FileSystemRecord } from "../../fs/catalog/record.ts";
+import {
+  bulkPoolOf,
+  checkComplete,
+  type DataPools,
+  type FileSystemRecord,
+} from "../../fs/catalog/record.ts";
 import type { OperationContext } from "../core/context.ts";
 import { guardPool, provisionerOf } from "../core/provisioners.ts";
 import { requireCli } from "../core/safeguards.ts";
@@ -31,7 +36,7 @@ export async function readDefaultPool(context: OperationContext): Promise<string
 }
 
 /** Returns the pool for a copy of the file system: its own, unless a plan has closed that. */
-export async function readInheritedPool(context: OperationContext, record: FileSystemRecord) {
+export async function readInheritedPool(context: OperationContext, record: DataPools) {
   const [map, pool] = [await context.map(), bulkPoolOf(record)];
   if (!isPoolClosed(map, pool)) return map.poolSettings.get(pool)?.name;
   return (await readDefaultPool(context)) ?? FS_SERVICE.poolName;

@@ -225,9 +225,11 @@ export class Catalog extends RecordCatalog<FileSystemRecord> {
 /** A removed file system is kept as `~NAME~RANDOM`, which sorts last and is not a valid name. */
 export const formerNameOf = ({ name }: FileSystemRecord) => name.split("~")[1] ?? name;
 
+export type DataPools = Pick<FileSystemRecord, "dataPool" | "bulkPool">;
+
 /** Returns the pool in which the data ends up. If the chosen one has been deleted, it stays replicated. */
 export function bulkPoolOf(
-  { bulkPool, dataPool }: FileSystemRecord,
+  { bulkPool, dataPool }: DataPools,
   isPoolDeleted: (pool: PoolId) => boolean = () => false,
 ): PoolId {
   return bulkPool === undefined || isPoolDeleted(bulkPool) ? dataPool : bulkPool;

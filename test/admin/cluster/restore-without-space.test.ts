@@ -4,6 +4,10 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { S3 } from "@aws-sdk/client-s3";
 import { expect, onTestFinished, test } from "vitest";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { pausePlan } from "../../../admin/plan/operations.ts";
+import { requirePool } from "../../../cli/commands/pool/pool-list.ts";
+import { withContext } from "../../../cli/connect/controller.ts";
 import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
 import { UNFINISHED_RESTORES_PATH } from "../../../cluster/coordination/paths.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
@@ -178,6 +182,26 @@ test("a restore replaces only the changed data of a file, and must fit in the qu
   await setFree(100);
   await expectRefusal(restore);
   expect(await count()).toBe(0);
+});
+
+test("a copy of a file system in a closed pool needs space in the pool that it gets", async () => {
+  const { cluster, fillShare } = await start();
+  for (let count = 0; count < 3; count++) await cluster.addOsd();
+  await json("plan --apply --layout 2+2 --yes");
+  await fillShare();
+  const at = await markTime();
+  await json("fs snapshot share@named");
+  await json("pool set filesystems quota_bytes 3MiB");
+  // The pause leaves the file system in its former pool.
+  await withContext({}, async (context) => {
+    const { pool } = requirePool(await context.map(), "files.2-2");
+    await context.execute({ type: "planApply", erasure: undefined, sources: [], confirm: true });
+    await context.execute({ type: "planClosePool", pool });
+    await runOperation(context, pausePlan, {});
+  });
+  for (const line of ["fs clone share@named copy", `restore fs:share ${at} --to fs:copy`])
+    expect((await kelp(line)).err, line).toContain("quota of pool filesystems");
+  expect(await json("fs ls")).toHaveLength(1);
 });
 
 test("a full cluster restores by reference, and refuses copies", async () => {

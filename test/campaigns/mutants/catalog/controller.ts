@@ -248,6 +248,14 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/controller/core/drain.test.ts", title: "leaves the pools automatic" },
   },
   {
+    name: "controller/cancel-marks-failed-osd-in",
+    invariant: "Cancelling a drain leaves the failed OSDs of a running host out.",
+    file: "admin/cluster/hosts.ts",
+    find: "running.length > 0 ? running : osds",
+    replace: "running.length > 0 ? osds : running",
+    killedBy: { test: "test/cli/commands/host/host.test.ts", title: "leaves a failed OSD out" },
+  },
+  {
     name: "controller/ignores-out-weight",
     invariant: "C21: a pool regains its replicas after the loss of a large host.",
     file: "controller/commands/replication.ts",

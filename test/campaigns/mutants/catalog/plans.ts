@@ -2,6 +2,19 @@ import type { Mutant } from "../mutant.ts";
 
 const COMMANDS = "test/controller/commands/plan.test.ts";
 const RELOCATION = "test/osd/class/bucket-index/relocation.test.ts";
+const CLOSING = "test/admin/plan/operations.test.ts";
+const INHERITANCE = {
+  test: "test/admin/files/fs-pools.test.ts",
+  title: "inherits its source's pool",
+};
+const COPY_SPACE = {
+  test: "test/admin/cluster/restore-without-space.test.ts",
+  title: "in a closed pool",
+};
+const BLOCKED_NOTE = {
+  test: "test/admin/plan/plan-job.test.ts",
+  title: "waits for a read-only pool",
+};
 const RETIREMENT = { scenario: "plan-retirement", seed: 1 };
 const FULL_CLUSTER = { scenario: "plan-full", seed: 1 };
 
@@ -85,6 +98,86 @@ export const PLAN_MUTANTS: readonly Mutant[] = [
     find: "isRemoval && interval.mapping.erasure !== undefined",
     replace: "isRemoval && interval.mapping.erasure === undefined",
     killedBy: { scenario: "plan-lost-host", seed: 1 },
+  },
+  {
+    name: "plans/closes-pool-unasked",
+    invariant: "Y2: a pool is closed early only if --remove names a down OSD.",
+    file: "admin/plan/operations.ts",
+    find: "named.length === 0 || awaited.length > 0",
+    replace: "named.length < 0 || awaited.length > 0",
+    killedBy: { test: CLOSING, title: "until --remove names" },
+  },
+  {
+    name: "plans/closes-pool-of-awaited-osd",
+    invariant: "Y2: a pool is not closed early while a down OSD is expected to return.",
+    file: "admin/plan/operations.ts",
+    find: "named.length === 0 || awaited.length > 0",
+    replace: "named.length === 0 || awaited.length < 0",
+    killedBy: { test: CLOSING, title: "expected to return" },
+  },
+  {
+    name: "plans/leaves-read-only-pool-open",
+    invariant: "Y2: a former pool that the given-up OSDs have left read-only is closed.",
+    file: "admin/plan/operations.ts",
+    find: "(nodelete ? [] : pool)",
+    replace: "(nodelete ? pool : [])",
+    killedBy: { test: CLOSING, title: "closes a read-only pool" },
+  },
+  {
+    name: "plans/closes-writable-pool",
+    invariant: "Y2: only a read-only pool is closed while it holds data.",
+    file: "admin/plan/remainder.ts",
+    find: "countMembers({ pool, seed }) < minSize",
+    replace: "countMembers({ pool, seed }) <= minSize",
+    killedBy: { test: CLOSING, title: "still writable" },
+  },
+  {
+    name: "plans/closes-protected-pool",
+    invariant: "Y3: a plan leaves a pool with the nodelete flag open.",
+    file: "admin/plan/operations.ts",
+    find: "({ pool, nodelete }) => (nodelete ? [] : pool)",
+    replace: "({ pool }) => pool",
+    killedBy: { test: CLOSING, title: "nodelete flag" },
+  },
+  {
+    name: "plans/copies-into-closed-pool",
+    invariant: "Y2: a copy of a file system is not created in a closed pool.",
+    file: "admin/files/fs-pools.ts",
+    find: "if (!isPoolClosed(map, pool)) return",
+    replace: "if (!isPoolClosed(map, record.dataPool)) return",
+    killedBy: INHERITANCE,
+  },
+  {
+    name: "plans/clone-checks-closed-pool",
+    invariant: "H16: a clone's space is checked in the pool that it gets.",
+    file: "admin/files/fs-snapshots.ts",
+    find: "add(poolName ?? bulkPoolOf(record)",
+    replace: "add(pool ?? bulkPoolOf(record)",
+    killedBy: COPY_SPACE,
+  },
+  {
+    name: "plans/restore-checks-closed-pool",
+    invariant: "H16: a new file system's space is checked in the pool that it gets.",
+    file: "admin/history/file-systems.ts",
+    find: "record ? undefined : await readInheritedPool(",
+    replace: "!record ? undefined : await readInheritedPool(",
+    killedBy: COPY_SPACE,
+  },
+  {
+    name: "plans/hides-blocked-pool",
+    invariant: "Y2: a plan that waits for a read-only pool says so.",
+    file: "admin/plan/plan-job.ts",
+    find: "blockedPool ?? misplaced",
+    replace: "misplaced ?? blockedPool",
+    killedBy: BLOCKED_NOTE,
+  },
+  {
+    name: "plans/advises-closing-protected-pool",
+    invariant: "Y2: the note of a blocked plan names a remedy that works.",
+    file: "admin/plan/plan-job.ts",
+    find: "const remedy = blocked.nodelete",
+    replace: "const remedy = !blocked.nodelete",
+    killedBy: BLOCKED_NOTE,
   },
   {
     name: "plans/reuses-closed-pool",

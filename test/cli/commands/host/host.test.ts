@@ -57,6 +57,20 @@ describe("drain", () => {
     expect([(await draining).exitCode, weightOf(3)]).toEqual([3, 0x10000]);
   });
 
+  test("--cancel leaves a failed OSD out, unless the whole host is down", async () => {
+    await kelp.allocateOsd(4);
+    await kelp.bootOsd(osdId(4), undefined, "h3");
+    await kelp.out("osd", "down", "4");
+    await kelp.out("osd", "out", "3", "4");
+    await kelp.out("host", "drain", "h3", "--cancel");
+    expect([weightOf(3), weightOf(4)]).toEqual([0x10000, 0]);
+
+    await kelp.out("osd", "out", "3");
+    await kelp.out("osd", "down", "3");
+    await kelp.out("host", "drain", "h3", "--cancel");
+    expect([weightOf(3), weightOf(4)]).toEqual([0x10000, 0x10000]);
+  });
+
   test("is refused without enough hosts, even for a host that is down and out", async () => {
     await kelp.out("osd", "out", "0", "3");
     await kelp.out("osd", "down", "3");
