@@ -128,7 +128,9 @@ function matchesRoute({ operation, bucket, key }: FaultOptions, route: Route): b
  */
 function sendError(response: ServerResponse, code: S3Error["code"]): void {
   const error = new S3Error(code);
-  const body = writeXml(errorXml(error, { requestId: "injected-fault", hostId: "kelp/testing" }));
+  const body = writeXml(
+    errorXml(error, { requestId: "injected-fault", hostId: "kelp-storage/testing" }),
+  );
   response.req.resume().once("end", () => {
     response.writeHead(error.status, { "content-type": "application/xml" }).end(body);
   });

@@ -1,5 +1,5 @@
 /**
- * `kelp/testing`: runs a complete cluster inside the calling process. The cluster logs nothing,
+ * `kelp-storage/testing`: runs a complete cluster inside the calling process. The cluster logs nothing,
  * listens only on loopback, and leaves no open handles after `stop()`.
  */
 

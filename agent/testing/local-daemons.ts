@@ -1,4 +1,4 @@
-/** The cluster of `kelp/testing`: an in-process cluster on the real machine, with a gateway. */
+/** The cluster of `kelp-storage/testing`: an in-process cluster on the real machine, with a gateway. */
 import { setTimeout as delay } from "node:timers/promises";
 import { yieldTurn } from "../../cluster/base/clock.ts";
 import { ClusterError, combineErrors, configError } from "../../cluster/base/error.ts";

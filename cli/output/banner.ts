@@ -49,7 +49,7 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
   ];
   const examples = [
     "",
-    "Or try it from another terminal:",
+    "Or try it from another terminal in this directory:",
     `  ${kelp} bucket create photos`,
     `  ${kelp} s3 cp README.md s3://photos/`,
     "",

@@ -1,4 +1,4 @@
-/** `kelp/crush`: CRUSH as a library. Its mappings are identical to those of Ceph 16. */
+/** `kelp-storage/crush`: CRUSH as a library. Its mappings are identical to those of Ceph 16. */
 import { decodeBinary } from "../format/binary.ts";
 import { compileText } from "../format/text.ts";
 import { findIdByName } from "../map/map-draft.ts";

@@ -1,6 +1,6 @@
 /**
  * Bundles the programs that ship into dist/. Node spends most of a start on finding and linking
- * modules, so each daemon and frequent command has a bundle of its own, as does `kelp/testing`.
+ * modules, so each daemon and frequent command has a bundle of its own, as does `kelp-storage/testing`.
  * Everything else shares one that is split into many small chunks.
  *
  * Every chunk is two folders below dist/, which cluster/runtime/installation.ts relies on.

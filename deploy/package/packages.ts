@@ -39,7 +39,7 @@ export function buildTarball(out: string): string {
     writeFileSync(join(root, path), readText(path).replaceAll(from, to));
   try {
     run("npm", "pack", "--ignore-scripts", "--pack-destination", root);
-    const packed = join(root, `kelp-${readVersion(".")}.tgz`);
+    const packed = join(root, `kelp-storage-${readVersion(".")}.tgz`);
     run("tar", "-xzf", packed, "-C", root, "--strip-components=1");
     rmSync(packed);
     if (existsSync(".git")) removeUntrackedFiles(root);
@@ -49,7 +49,7 @@ export function buildTarball(out: string): string {
     edit("deploy/cinder/kelp_cinder/__init__.py", "0.0.0", pythonVersion);
     writeNotices(join(root, "dist"), version, []);
     run("chmod", "-R", "u=rwX,go=rX", root);
-    return pack(join(out, `kelp-${version}.tgz`), root, "package");
+    return pack(join(out, `kelp-storage-${version}.tgz`), root, "package");
   } finally {
     rmSync(root, { recursive: true });
   }

@@ -7,7 +7,7 @@ set -e
 # second time. The nested command inherits --global by mistake. It therefore omits the build tools,
 # and replaces the installation with a link to the clone, which is about to be deleted.
 if [ -n "$_PACOTE_NO_PREPARE_" ]; then
-  link=$npm_config_global_prefix/lib/node_modules/kelp
+  link=$npm_config_global_prefix/lib/node_modules/kelp-storage
   if [ -L "$link" ] && [ "$link" -ef . ]; then
     rm "$link"
     npm install --global --install-links --ignore-scripts .

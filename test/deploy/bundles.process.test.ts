@@ -34,7 +34,7 @@ test("no chunk imports its entry point, whose top-level await may be waiting for
   expect(chunks.filter(importsEntry)).toEqual([]);
 });
 
-test("only kelp/testing contains fault injection", () => {
+test("only kelp-storage/testing contains fault injection", () => {
   const hasFaults = (path: string) =>
     path.endsWith(".js") && readFileSync(path, "utf8").includes("FaultInjector");
   expect(FILES.filter(hasFaults)).toEqual(["dist/agent/testing/index.js"]);

@@ -122,13 +122,13 @@ describe.runIf(KELP_LONG && !checkNamespaceSupport())("as root", TIMEOUT, () => 
       await checkServer("opt", "current/bin/kelp");
     });
 
-    test("the tarball provides npx kelp and kelp/testing to an empty project", async () => {
-      const script = `const cluster = await (await import("kelp/testing")).startCluster();
+    test("the tarball provides npx kelp and kelp-storage/testing to an empty project", async () => {
+      const script = `const cluster = await (await import("kelp-storage/testing")).startCluster();
         console.log((await fetch(cluster.endpoint + "/missing")).status);
         await cluster.stop();`;
       await shell(`mkdir project; cd project; echo {} > package.json
-        npm install --engine-strict --no-audit --prefer-offline ../out/kelp-${version}.tgz`);
-      expect(await shell("cd project; npm ls")).toContain(`kelp@${version}`);
+        npm install --engine-strict --no-audit --prefer-offline ../out/kelp-storage-${version}.tgz`);
+      expect(await shell("cd project; npm ls")).toContain(`kelp-storage@${version}`);
       expect(await shell(`cd project; node --input-type=module -e '${script}'`)).toMatch(
         /^40[34]$/,
       );

@@ -1,5 +1,5 @@
 /** `kelp up`: runs a complete cluster on this machine, one process per daemon. */
-import { closeSync, existsSync } from "node:fs";
+import { closeSync } from "node:fs";
 import { isIP, SocketAddress } from "node:net";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -37,7 +37,6 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { becomeUser } from "../../../cluster/kv/path-owner.ts";
 import { isLoopbackHost } from "../../../cluster/net/address.ts";
-import { locateInstalledFile } from "../../../cluster/runtime/installation.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { describeFailure } from "../../args/errors.ts";
@@ -46,6 +45,7 @@ import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/
 import { sendToParent, startDetached } from "../../connect/detached.ts";
 import { onParentExit } from "../../connect/foreground.ts";
 import { formatBanner } from "../../output/banner.ts";
+import { formatInvocation, readInvocation } from "../../output/invocation.ts";
 import { printJson, terminalOptions, writeOut } from "../../output/output.ts";
 
 /**
@@ -56,7 +56,6 @@ const SHUTDOWN_TIMEOUT_MS = 40_000;
 const DEREGISTER_TIMEOUT_MS = 1_000;
 /** Highest S3 port, leaving room for the ports of additional gateways. */
 const MAX_S3_PORT = 65_000;
-const CHECKOUT_MARKER = locateInstalledFile("tsconfig.json");
 
 export function registerUp(program: Command): void {
   declareUp(program).action((flags) => up(flags, program.version() ?? ""));
@@ -129,12 +128,10 @@ async function up(flags: Flags, version: string): Promise<void> {
     : `${DIRECTORY_VARIABLE}=${shellQuote(directory)} `;
   const layout = readLayout(directory);
   const osds = layout ? osdsOf(layout) : [];
-  // Outside a project that contains Kelp, npx would download an unrelated package.
-  const needsNpx = "npm_command" in process.env || existsSync(CHECKOUT_MARKER);
   const options = {
     ...terminalOptions(),
     tookMs,
-    kelp: `${prefix}${needsNpx ? "npx " : ""}kelp`,
+    kelp: `${prefix}${formatInvocation(readInvocation())}`,
     osd: flags.single ? undefined : osds[osds.length >> 1]?.id,
     isDetached: flags.detach === true,
     hidesSecret: presets.key !== undefined,

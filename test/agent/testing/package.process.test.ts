@@ -1,8 +1,11 @@
 /** Runs the examples in the guides against the packed package. */
 import { execFile } from "node:child_process";
-import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { once } from "node:events";
+import { copyFile, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -21,7 +24,7 @@ beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "kelp-package-"));
   const packing = ["pack", "--ignore-scripts", "--json", "--pack-destination", directory];
   const [{ filename }] = JSON.parse((await run("npm", packing, { cwd: ROOT })).stdout);
-  const kelp = join(directory, "node_modules", "kelp");
+  const kelp = join(directory, "node_modules", "kelp-storage");
   await mkdir(kelp, { recursive: true });
   await run("tar", ["-xzf", join(directory, filename), "-C", kelp, "--strip-components=1"]);
   await symlink(MODULES, join(kelp, "node_modules"));
@@ -76,7 +79,7 @@ test("the retry example exposes its bug, and passes with its fix", {
 test("the vitest examples type-check", { timeout: TEST_TIMEOUT_MS }, async () => {
   const options = ["--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext"];
   const types = ["--types", "node", "--target", "esnext"];
-  const misuse = `import type { FaultOptions } from "kelp/testing";
+  const misuse = `import type { FaultOptions } from "kelp-storage/testing";
     // @ts-expect-error
     export const fault: FaultOptions = { type: "slowdown" };`;
   await writeFile(join(directory, "misuse.ts"), misuse);
@@ -89,33 +92,56 @@ test("the node:test example runs and exits", { timeout: TEST_TIMEOUT_MS }, async
   expect(stdout).toContain("# pass 1\n# fail 0");
 });
 
-test("npm install builds, but npx kelp in a clone does not rebuild a running cluster's code", {
+test("npm install builds, but npx kelp in a clone neither rebuilds it nor asks the registry", {
   timeout: TEST_TIMEOUT_MS,
 }, async () => {
   const clone = join(directory, "clone");
   await mkdir(clone);
   await symlink(join(ROOT, "deploy"), join(clone, "deploy"));
-  const { prepare } = JSON.parse(await readFile(join(ROOT, "package.json"), "utf8")).scripts;
-  const scripts = { prepare, build: "echo built >> builds" };
-  const manifest = { name: "kelp", version: "0.1.0", bin: "kelp.js", scripts };
+  await copyFile(join(ROOT, ".npmrc"), join(clone, ".npmrc"));
+  const real = JSON.parse(await readFile(join(ROOT, "package.json"), "utf8"));
+  const scripts = { prepare: real.scripts.prepare, build: "echo built >> builds" };
+  const manifest = { name: real.name, version: "0.1.0", bin: real.bin, scripts };
   await writeFile(join(clone, "package.json"), JSON.stringify(manifest));
-  await writeFile(join(clone, "kelp.js"), "#!/usr/bin/env node\nconsole.log('runs');\n");
-  const npm = (...args: string[]) =>
-    run("npm", [...args, "--cache", join(directory, "cache"), "--offline"], { cwd: clone });
-  await npm("install");
-  expect((await npm("exec", "kelp")).stdout).toContain("runs");
+  const script = join(clone, real.bin.kelp);
+  await mkdir(dirname(script), { recursive: true });
+  await writeFile(script, "#!/usr/bin/env node\nconsole.log('runs');\n");
+
+  const requests: (string | undefined)[] = [];
+  await using registry = createServer(({ url }, response) => {
+    requests.push(url);
+    response.writeHead(404).end();
+  });
+  await once(registry.listen(0, "127.0.0.1"), "listening");
+  const { port } = registry.address() as AddressInfo;
+  const { PATH } = process.env;
+  const env = {
+    PATH,
+    HOME: join(directory, "home"),
+    npm_config_registry: `http://127.0.0.1:${port}`,
+  };
+  await run("npm", ["install"], { cwd: clone, env });
+  for (const cwd of [clone, dirname(script)])
+    expect((await run("npx", ["kelp"], { cwd, env })).stdout).toContain("runs");
   expect(await readFile(join(clone, "builds"), "utf8")).toBe("built\n");
+  expect(requests).toEqual([]);
+
+  // Outside the clone, the same command does reach this registry.
+  await expect(run("npx", ["kelp"], { cwd: directory, env })).rejects.toThrow();
+  expect(requests).toContain("/kelp");
 });
 
 test("can be loaded with require()", async () => {
-  const script = `require("kelp/testing").startCluster().then(async (cluster) => {
+  const script = `require("kelp-storage/testing").startCluster().then(async (cluster) => {
     console.log(cluster.endpoint);
     await cluster[Symbol.asyncDispose]();
   })`;
   expect((await node("--input-type=commonjs", "--eval", script)).stdout).toMatch(/^http:/);
 });
 
-test("the kelp/crush example type-checks and runs", { timeout: TEST_TIMEOUT_MS }, async () => {
+test("the kelp-storage/crush example type-checks and runs", {
+  timeout: TEST_TIMEOUT_MS,
+}, async () => {
   const map = { ...generateMap(), ruleNames: new Map([[0, "replicated_rule"]]) };
   await writeFile(join(directory, "crushmap.bin"), encodeBinary(map));
   const options = ["--strict", "--module", "nodenext", "--types", "node"];
@@ -126,6 +152,6 @@ test("the kelp/crush example type-checks and runs", { timeout: TEST_TIMEOUT_MS }
 
 test("the example placement scheme runs", { timeout: TEST_TIMEOUT_MS }, async () => {
   const args = "bench placement --scheme ./mine.mjs --pgs 64 --json".split(" ");
-  const { stdout } = await node("node_modules/kelp/dist/cli/main.js", ...args);
+  const { stdout } = await node("node_modules/kelp-storage/dist/cli/main.js", ...args);
   expect(JSON.parse(stdout).schemes.at(-1)).toMatchObject({ name: "mine", mapBytes: 768 });
 });

@@ -1,4 +1,4 @@
-/** S3 requests to daemons that share a machine, as in `kelp/testing` and `kelp up --single`. */
+/** S3 requests to daemons that share a machine, as in `kelp-storage/testing` and `kelp up --single`. */
 import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { startCluster } from "../../../agent/testing/index.ts";

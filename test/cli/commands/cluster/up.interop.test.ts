@@ -50,7 +50,7 @@ describe("the examples printed by kelp up", () => {
   interopTool({ command: "aws", debianPackage: "awscli" })("with the aws CLI", () => {
     test("upload a file with kelp s3 and list its bucket", async () => {
       const list = `KELP_DIR=${join(directory, "cluster")} npx kelp s3 ls s3://photos`;
-      expect(await paste(/from another terminal:$/, list)).toMatch(/README\.md\n$/);
+      expect(await paste(/from another terminal/, list)).toMatch(/README\.md\n$/);
       expect(await paste(/^Use the AWS CLI/)).toMatch(/ photos\n$/);
     });
   });
