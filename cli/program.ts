@@ -76,6 +76,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     csi: async () => (await import("./commands/csi.ts")).registerCsi,
   },
   Tools: {
+    test: async () => (await import("./commands/test/test.ts")).registerTest,
     bench: async () => (await import("./commands/bench/bench.ts")).registerBench,
     completion: async () => (await import("./commands/completion.ts")).registerCompletion,
   },
@@ -99,8 +100,7 @@ const RUN_COMMANDS = new Map(
 const OVERVIEW = `Usage: kelp <command> [options]
 
 Start     up, down    start or stop a complete cluster on this machine
-          bootstrap   create a cluster with this server as its first host
-          join        add this server to a cluster
+          bootstrap   create a cluster on this server; others then run kelp join
 Observe   status      show health, capacity and activity
           health      show what is wrong and what to do
           watch, top  follow the cluster live as it heals, or its busiest users
@@ -116,7 +116,8 @@ Maintain  disk        list, add, replace and remove disks
           osd         inspect, kill and start the daemons that serve the disks
           backup      back up to another S3 server, and restore from it
           alert       get a message when the cluster needs help
-Tools     bench       compare placement algorithms, or measure an S3 server
+Tools     test        run your tests against S3 in memory, and find retry bugs
+          bench       compare placement algorithms, or measure an S3 server
 
 Run kelp <command> --help for details, or kelp --help --all for all commands.
 `;

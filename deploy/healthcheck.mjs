@@ -7,6 +7,7 @@ import { basename, join } from "node:path";
 // The container's command may be wrapped by an init process or by `sh -c`.
 const words = readFileSync("/proc/1/cmdline", "utf8").split(/[\0\s=]+/);
 const [name, args] = [basename(process.argv[1]), process.argv.slice(2)];
+const isTestServer = words.some((word, at) => word === "test" && words[at - 1]?.endsWith("kelp"));
 const url = args.find((arg) => arg.includes("/minio/health/"));
 
 process.on("uncaughtException", ({ message }) => {
@@ -16,14 +17,25 @@ process.on("uncaughtException", ({ message }) => {
 if (name === "curl" && url) await probe(url.includes("://") ? url : `http://${url}`);
 else if (name === "mc" && args[0] === "ready") await probe(locateProbe("cluster"));
 else if (name === "curl" || name === "mc") throw new Error("this stand-in runs only health checks");
-else if (words.includes("up")) await probe(locateProbe("ready"));
+else if (words.includes("up") || isTestServer) await probe(locateProbe("ready"));
+
+function readOption(option) {
+  return words.find((_, at) => words[at - 1] === option);
+}
 
 function locateProbe(path) {
-  const directory = words.find((_, at) => words[at - 1] === "--dir") ?? process.env.KELP_DIR;
+  if (isTestServer) {
+    const address = formatHost(readOption("--listen") ?? "127.0.0.1");
+    return `http://${address}:${readOption("--port") ?? 9000}/minio/health/${path}`;
+  }
+  const directory = readOption("--dir") ?? process.env.KELP_DIR;
   const layout = readFileSync(join(directory || ".kelp", "host.json"), "utf8");
   const { tls, listen = "127.0.0.1", ports } = JSON.parse(layout);
-  const host = listen.includes(":") ? `[${listen}]` : listen;
-  return `${tls ? "https" : "http"}://${host}:${ports["gateway.1"]}/minio/health/${path}`;
+  return `${tls ? "https" : "http"}://${formatHost(listen)}:${ports["gateway.1"]}/minio/health/${path}`;
+}
+
+function formatHost(ip) {
+  return ip.includes(":") ? `[${ip}]` : ip;
 }
 
 /** Accepts any certificate, because a probe sends no secret. */

@@ -1,147 +1,212 @@
-/**
- * Injects faults into S3 requests by wrapping the request listener of the gateway's HTTP server.
- * Unlike a proxy, this adds no hop and leaves all other requests untouched.
- */
-import type { IncomingMessage, RequestListener, Server, ServerResponse } from "node:http";
+/** Injects faults into S3 requests. Requests that no fault selects are left untouched. */
 import { isRegExp } from "node:util/types";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
-import { writeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { configError } from "../../cluster/base/error.ts";
 import { createPrng, randomChance } from "../../cluster/base/prng.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
-import { toHttpRequest } from "../../gateway/http/listen.ts";
-import { isProbe } from "../../gateway/http/minio.ts";
-import { errorXml } from "../../gateway/http/respond.ts";
 import { HANDLERS } from "../../gateway/s3/handlers/operations.ts";
-import { type Route, routeRequest } from "../../gateway/s3/protocol/route.ts";
-import { classifyRequest } from "../../gateway/swift/route.ts";
-import type { Fault, FaultOptions } from "./fault-types.ts";
+import { deletedXml, readDelete } from "../../gateway/s3/protocol/delete-objects.ts";
+import type { SwiftGateway } from "../../gateway/swift/gateway.ts";
+import {
+  type Exchange,
+  errorReply,
+  holdReply,
+  peekBody,
+  type Reply,
+  sendReply,
+  xmlReply,
+} from "./exchange.ts";
+import type { Fault, FaultOptions, FaultType, LoggedRequest } from "./fault-types.ts";
+import { LateWrites } from "./late-writes.ts";
 import { checkName, checkOptions, integerBetween, type OptionRules, TEXT } from "./options.ts";
 
-const TYPES = ["slow-down", "internal-error", "delay", "truncate-body", "drop-response"];
+export const MAX_FAULTS = 1_000;
+const MAX_DELETE_BYTES = 4 << 20;
+
+/** The operations for which Amazon documents errors inside a 200 response. */
+const EMBEDDING_OPERATIONS = [
+  "DeleteObjects",
+  "CompleteMultipartUpload",
+  "CopyObject",
+  "UploadPartCopy",
+];
+
+type Summary = Pick<LoggedRequest, "operation" | "method" | "bucket" | "key" | "isConditional">;
+
+export function isWrite({ method, bucket }: Summary): boolean {
+  return bucket !== undefined && ["PUT", "POST", "DELETE"].includes(method);
+}
+
+/** The requests that each type of fault can affect. */
+export const IS_APPLICABLE: Readonly<Record<FaultType, (request: Summary) => boolean>> = {
+  "slow-down": () => true,
+  "internal-error": () => true,
+  "embedded-error": ({ operation }) => EMBEDDING_OPERATIONS.includes(operation),
+  conflict: ({ isConditional }) => isConditional,
+  delay: () => true,
+  "truncate-body": () => true,
+  "drop-response": () => true,
+  "error-after-write": isWrite,
+  "late-write": isWrite,
+};
 
 const RULES: OptionRules<FaultOptions> = {
   type: TEXT,
   operation: ["at least one operation", (value) => [value].flat().length > 0],
   bucket: TEXT,
   key: ["a string or a RegExp", (value) => typeof value === "string" || isRegExp(value)],
+  ordinal: integerBetween(1),
   times: integerBetween(1),
   rate: ["a number from 0 to 1", (value) => typeof value === "number" && value >= 0 && value <= 1],
   seed: integerBetween(0),
   delayMs: integerBetween(0, DAY_MS),
 };
 
-export class FaultInjector {
-  /**
-   * One function for each fault, oldest first. If the fault fires for the request, the function
-   * counts that and returns the fault's options.
-   */
-  readonly #triggers = new Set<(route: Route) => FaultOptions | undefined>();
-  readonly #delayed = new Set<ServerResponse>();
+const INTERNAL_ERROR = new S3Error("InternalError");
+const CONFLICT_MESSAGE = "A conflicting operation occurred. Read the object again and retry.";
 
-  /** Replaces the server's request listener, which must be its only one. */
-  constructor(server: Server) {
-    const [listener] = server.listeners("request") as [RequestListener];
-    server.off("request", listener).on("request", (request, response) => {
-      const serve = () => listener(request, response);
-      const fault = this.#fireFault(request);
-      if (fault === undefined) serve();
-      else if (fault.type === "slow-down") sendError(response, "SlowDown");
-      else if (fault.type === "internal-error") sendError(response, "InternalError");
-      else if (fault.type === "delay") this.#delay(response, serve, fault);
-      else serveAndDisconnect(response, serve, fault.type === "truncate-body");
-    });
+export function checkFault(options: FaultOptions): void {
+  checkOptions(options, RULES);
+  const { type, operation = [], delayMs } = options;
+  checkName("fault type", type, Object.keys(IS_APPLICABLE));
+  for (const name of [operation].flat()) checkName("operation", name, Object.keys(HANDLERS));
+  if ((type === "delay") !== (delayMs !== undefined))
+    throw configError(`a ${type} fault ${type === "delay" ? "needs" : "does not take"} delayMs`);
+}
+
+interface Trigger {
+  readonly options: FaultOptions;
+  /** Returns whether the fault affects the request, and counts it if so. */
+  fire(request: Summary): boolean;
+}
+
+export class FaultInjector {
+  /** Oldest first. */
+  readonly #triggers = new Set<Trigger>();
+  readonly #delayed = new Set<Exchange>();
+  readonly #lateWrites: LateWrites;
+
+  constructor(gateway: SwiftGateway) {
+    this.#lateWrites = new LateWrites(gateway);
   }
 
   inject(options: FaultOptions): Fault {
-    checkOptions(options, RULES);
-    const { type, operation = [], rate, seed = 0, delayMs } = options;
-    checkName("fault type", type, TYPES);
-    for (const name of [operation].flat()) checkName("operation", name, Object.keys(HANDLERS));
-    if ((type === "delay") !== (delayMs !== undefined))
-      throw configError(`a ${type} fault ${type === "delay" ? "needs" : "does not take"} delayMs`);
+    checkFault(options);
+    if (this.#triggers.size >= MAX_FAULTS)
+      throw configError(`cannot inject more than ${MAX_FAULTS} faults; remove some first`);
+    const { type, ordinal = 1, rate, seed = 0 } = options;
     const times = options.times ?? (rate === undefined ? 1 : Infinity);
     const prng = createPrng(seed);
-    const fault = { count: 0, remove: () => void this.#triggers.delete(trigger) };
-    const trigger = (route: Route) => {
-      if (!matchesRoute(options, route) || !randomChance(prng, rate ?? 1)) return undefined;
+    let matchCount = 0;
+    const fire = (request: Summary): boolean => {
+      if (!isSelected(options, request)) return false;
+      matchCount += 1;
+      if (matchCount < ordinal || !IS_APPLICABLE[type](request)) return false;
+      if (!randomChance(prng, rate ?? 1)) return false;
       fault.count += 1;
-      if (fault.count === times) fault.remove();
-      return options;
+      if (fault.count === times) this.#triggers.delete(trigger);
+      return true;
     };
+    const remove = (): Promise<void> => {
+      this.#triggers.delete(trigger);
+      return this.#lateWrites.releaseAll(trigger);
+    };
+    const trigger = { options, fire };
+    const fault = { count: 0, remove };
     this.#triggers.add(trigger);
     return fault;
   }
 
-  /** Removes all faults, and fails the delayed requests with an error that SDKs do not retry. */
-  clear(): void {
-    this.#triggers.clear();
-    for (const response of this.#delayed) sendError(response, "OperationAborted");
+  /** Applies the oldest fault that fires, if any. `serve` passes the request to the gateway. */
+  async handle(exchange: Exchange, serve: () => void): Promise<void> {
+    const { record } = exchange;
+    const trigger = this.#triggers.values().find(({ fire }) => fire(record));
+    const execute = async (): Promise<void> => {
+      if (isWrite(record)) await this.#lateWrites.order(exchange);
+      serve();
+    };
+    if (trigger === undefined) return await execute();
+    const { type, delayMs } = trigger.options;
+    record.fault = type;
+    switch (type) {
+      case "slow-down":
+        return sendReply(exchange, toReply(new S3Error("SlowDown")));
+      case "internal-error":
+        return sendReply(exchange, toReply(INTERNAL_ERROR));
+      case "embedded-error":
+        return sendReply(exchange, await createEmbeddedError(exchange));
+      case "conflict":
+        return sendReply(exchange, errorReply(409, "ConditionalRequestConflict", CONFLICT_MESSAGE));
+      case "delay":
+        if (await this.#delay(exchange, delayMs)) await execute();
+        return;
+      case "truncate-body":
+      case "drop-response":
+        disconnectAtFirstWrite(exchange, type === "truncate-body");
+        return await execute();
+      case "error-after-write":
+        holdReply(exchange, async () => toReply(INTERNAL_ERROR));
+        return await execute();
+      case "late-write":
+        return await this.#lateWrites.hold(exchange, trigger);
+    }
+  }
+
+  /** Discards the late writes, and fails the delayed requests with an error that SDKs do not retry. */
+  abortPending(): void {
+    this.#lateWrites.discard();
+    for (const exchange of this.#delayed)
+      sendReply(exchange, toReply(new S3Error("OperationAborted")));
     this.#delayed.clear();
   }
 
-  #delay(response: ServerResponse, serve: () => void, { delayMs }: FaultOptions): void {
-    this.#delayed.add(response);
-    // Serve the request only if neither `clear` nor a disconnect has removed it meanwhile.
-    setTimeout(() => this.#delayed.delete(response) && serve(), delayMs).unref();
-    response.once("close", () => this.#delayed.delete(response));
+  /** Removes all faults. Their pending requests are not affected. */
+  clear(): void {
+    this.#triggers.clear();
   }
 
-  /**
-   * Returns the oldest fault that fires for the request, and counts it. Later faults are not tried.
-   */
-  #fireFault(request: IncomingMessage): FaultOptions | undefined {
-    const route = this.#triggers.size > 0 && findS3Route(request);
-    if (!route) return undefined;
-    for (const trigger of this.#triggers) {
-      const fault = trigger(route);
-      if (fault !== undefined) return fault;
-    }
-    return undefined;
+  /** Resolves with false if the client has disconnected, or the request was aborted meanwhile. */
+  #delay(exchange: Exchange, delayMs: number | undefined): Promise<boolean> {
+    this.#delayed.add(exchange);
+    exchange.response.once("close", () => this.#delayed.delete(exchange));
+    return new Promise((resolve) => {
+      setTimeout(() => resolve(this.#delayed.delete(exchange)), delayMs).unref();
+    });
   }
 }
 
-/** Returns undefined for Swift requests, health probes and requests that the gateway cannot route. */
-function findS3Route(message: IncomingMessage): Route | undefined {
-  const request = toHttpRequest(message, message.url ?? "/");
-  const swiftRoute = classifyRequest(request, { domains: [], websiteDomain: () => "" });
-  if (swiftRoute) return undefined;
-  try {
-    const route = routeRequest(request, []);
-    return isProbe(request, route) ? undefined : route;
-  } catch {
-    return undefined;
-  }
-}
-
-function matchesRoute({ operation, bucket, key }: FaultOptions, route: Route): boolean {
-  if (operation !== undefined && ![operation].flat().includes(route.operation)) return false;
-  if (bucket !== undefined && bucket !== route.bucket) return false;
+function isSelected({ operation, bucket, key }: FaultOptions, request: Summary): boolean {
+  if (operation !== undefined && ![operation].flat().includes(request.operation)) return false;
+  if (bucket !== undefined && bucket !== request.bucket) return false;
   // Unlike test(), search() ignores the position that a global RegExp remembers.
-  if (isRegExp(key)) return route.key !== undefined && route.key.search(key) >= 0;
-  return key === undefined || key === route.key;
+  if (isRegExp(key)) return request.key !== undefined && request.key.search(key) >= 0;
+  return key === undefined || key === request.key;
+}
+
+function toReply({ status, code, message }: S3Error): Reply {
+  return errorReply(status, code, message);
+}
+
+/** DeleteObjects reports an error for each key. The other operations return an error document. */
+async function createEmbeddedError(exchange: Exchange): Promise<Reply> {
+  if (exchange.route.operation !== "DeleteObjects")
+    return { ...toReply(INTERNAL_ERROR), status: 200 };
+  try {
+    const { objects } = readDelete((await peekBody(exchange, MAX_DELETE_BYTES)) ?? "");
+    const failures = objects.map((object) => ({ ...object, outcome: INTERNAL_ERROR }));
+    return xmlReply(200, deletedXml(failures, false));
+  } catch (error) {
+    if (error instanceof S3Error) return toReply(error);
+    throw error;
+  }
 }
 
 /**
- * Sends the error once the whole request has been read, because some clients miss a response while
- * they are sending.
+ * Closes the connection at the gateway's first write, which follows the commit of any change. With
+ * `sendsPart`, the headers and half of that write are sent first.
  */
-function sendError(response: ServerResponse, code: S3Error["code"]): void {
-  const error = new S3Error(code);
-  const body = writeXml(
-    errorXml(error, { requestId: "injected-fault", hostId: "kelp-storage/testing" }),
-  );
-  response.req.resume().once("end", () => {
-    response.writeHead(error.status, { "content-type": "application/xml" }).end(body);
-  });
-}
-
-/**
- * Serves the request, but closes the connection at the gateway's first write, which follows the
- * commit of any change. With `sendsPart`, the headers and half of that write are sent first.
- */
-function serveAndDisconnect(response: ServerResponse, serve: () => void, sendsPart: boolean): void {
-  const { socket, method } = response.req;
+function disconnectAtFirstWrite({ message, response }: Exchange, sendsPart: boolean): void {
+  const { socket, method } = message;
   const write = response.write.bind(response);
   const disconnect = (chunk: string | Uint8Array = ""): false => {
     // Send nothing if there is no body, because the headers alone would be a complete response.
@@ -151,5 +216,4 @@ function serveAndDisconnect(response: ServerResponse, serve: () => void, sendsPa
     return false;
   };
   Object.assign(response, { write: disconnect, end: disconnect });
-  serve();
 }

@@ -10,23 +10,21 @@ import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import { createSharedMachine } from "../../cluster/runtime/real-machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { runGateway } from "../../gateway/daemon/gateway-process.ts";
-import type { Gateway } from "../../gateway/s3/handlers/gateway.ts";
+import { type RunningGateway, runGateway } from "../../gateway/daemon/gateway-process.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
+import type { UserKey } from "../../gateway/users/user.ts";
+import type { KeyHolder } from "../../gateway/users/user-directory.ts";
 import type { Osd } from "../../osd/daemon/osd.ts";
 import type { StartedOsd } from "../../osd/daemon/start-osd.ts";
 import { SESSION_MS } from "../layout/daemons.ts";
 import { LOOPBACK, osdsOf } from "../layout/layout.ts";
 import { bootstrapCluster } from "../local/bootstrap.ts";
-import { ensureBucket } from "../local/initial-buckets.ts";
-import type { Presets } from "../local/presets.ts";
 import {
   InProcessCluster,
   type InProcessDaemon,
   type RunContext,
   type Starter,
 } from "./in-process-cluster.ts";
-import { eraseAccount } from "./reset.ts";
 import type { ClusterStorage } from "./storage.ts";
 
 export interface OsdStates {
@@ -70,6 +68,17 @@ const PGS_PER_POOL = 16;
 /** Effectively disables flap damping, because tests restart OSDs repeatedly. */
 const SETTINGS = [{ who: "controller", name: "markdown-count-max", text: "1000" }] as const;
 
+export interface OpeningGateway extends Pick<RunningGateway, "gateway" | "server"> {
+  /** The default user with its key. */
+  readonly user: KeyHolder;
+}
+
+interface StartOptions {
+  readonly key?: UserKey | undefined;
+  /** Runs before the S3 port opens. */
+  readonly prepare?: (opening: OpeningGateway) => Promise<void>;
+}
+
 export class LocalDaemons {
   readonly #storage: ClusterStorage;
   readonly #machine = createSharedMachine();
@@ -91,7 +100,7 @@ export class LocalDaemons {
   }
 
   /** Starts the daemons in dependency order and resolves when the gateway is listening. */
-  async start(region: string, presets?: Presets) {
+  async start(region: string, { key, prepare }: StartOptions = {}) {
     const { layout, keyring, monitors, listen, diskOf } = this.#storage;
     const cluster = this.#cluster;
     for (const { config, starter } of monitors)
@@ -105,7 +114,7 @@ export class LocalDaemons {
       random: this.#machine,
       isLocal: true,
       settings: SETTINGS,
-      key: presets?.key,
+      key,
     });
 
     cluster.addController("testing");
@@ -117,9 +126,6 @@ export class LocalDaemons {
     await this.#unlessFailed(cluster.start());
     await this.#unlessFailed(this.#createPools(client));
 
-    const prepare = async ({ buckets }: Gateway): Promise<void> => {
-      for (const bucket of presets?.buckets ?? []) await ensureBucket(buckets, user.user, bucket);
-    };
     const startGateway = this.#withoutKillOnFailure((context) =>
       runGateway({
         ...context,
@@ -130,18 +136,15 @@ export class LocalDaemons {
         region,
         dayMs: DAY_MS,
         host: LOOPBACK,
-        prepare,
+        prepare: async (gateway, server) => await prepare?.({ gateway, server, user }),
       }),
     );
     const starting = cluster.addService("gateway", startGateway).start();
-    const { address, server, gateway } = await this.#unlessFailed(starting);
-    const reset = async (timeoutMs: number): Promise<void> => {
-      await Promise.all(this.#listKilledOsds().map((id) => this.startOsd(id)));
-      await this.waitForClean(timeoutMs);
-      await eraseAccount(gateway, user.user.id);
-      await prepare(gateway);
-    };
-    return { address, server, user, reset, zookeeper: cluster.coordinator };
+    return { ...(await this.#unlessFailed(starting)), user, zookeeper: cluster.coordinator };
+  }
+
+  async startKilledOsds(): Promise<void> {
+    await Promise.all(this.#listKilledOsds().map((id) => this.startOsd(id)));
   }
 
   async startOsd(id: number): Promise<void> {

@@ -1,4 +1,5 @@
 /** Parsers for command-line arguments and option values. */
+import { isIP, SocketAddress } from "node:net";
 import { InvalidArgumentError } from "@commander-js/extra-typings";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
@@ -76,6 +77,12 @@ export function parseDuration(text: string): number {
   const durationMs = units.parseDuration(text);
   if (durationMs !== undefined) return durationMs;
   throw usageError(`"${text}" is not a duration such as "250ms" or "10m"`);
+}
+
+export function parseIp(address: string): string {
+  if (!isIP(address))
+    throw usageError(`--listen needs an IP address without a port, got "${address}"`);
+  return new SocketAddress({ address, family: isIP(address) === 4 ? "ipv4" : "ipv6" }).address;
 }
 
 export function parseLogLevel(text: string): LogLevel {

@@ -36,6 +36,7 @@ const COMMANDS = {
   up: ["up"],
   status: ["status", "-s", "health", "log"],
   s3: ["s3"],
+  test: ["test"],
 };
 
 /** Child processes, threads and libraries. Each keeps the path of its source. */
@@ -45,6 +46,14 @@ const ENTRY_POINTS = [
   "controller/daemon/balancer-worker.ts",
   "crush/api/index.ts",
   "osd/daemon/stored-features-main.ts",
+];
+
+/** The modules whose types the libraries publish. */
+const DECLARED_MODULES = [
+  "agent/testing/index",
+  "agent/testing/cluster-types",
+  "agent/testing/fault-types",
+  "crush/api/index",
 ];
 
 /** These packages locate files of their own, or are large and loaded only on demand. */
@@ -69,7 +78,7 @@ async function updateBundles() {
   const files = await bundle("all", ENTRY_POINTS, record);
   for (const command of Object.keys(COMMANDS)) files.push(...(await bundle(command, [], record)));
   files.push(...(await bundle("testing", ["agent/testing/index.ts"], record)));
-  for (const name of ["agent/testing/index", "agent/testing/fault-types", "crush/api/index"])
+  for (const name of DECLARED_MODULES)
     files.push([`dist/${name}.d.ts`, await declareTypes(`${name}.ts`)]);
   files.push(["dist/cli/main.js", createLauncher(), 0o755]);
   for (const file of files) writeOutput(...file);

@@ -75,7 +75,7 @@ export async function openGateway(options: OpenGatewayOptions) {
     clockCheck(zookeeper, machine.clock, host),
   ];
   await respondToSurveys(shutdown, { zookeeper, name, readers, fail });
-  return { ...parts, zookeeper, gateway, jobs };
+  return { ...parts, zookeeper, gateway, jobs, collector: { ...index, clock: machine.clock } };
 }
 
 /** Starts the jobs and the port, and registers the gateway. Resolves like `port.listen`. */

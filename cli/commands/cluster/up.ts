@@ -1,6 +1,5 @@
 /** `kelp up`: runs a complete cluster on this machine, one process per daemon. */
 import { closeSync } from "node:fs";
-import { isIP, SocketAddress } from "node:net";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "@commander-js/extra-typings";
@@ -40,7 +39,7 @@ import { isLoopbackHost } from "../../../cluster/net/address.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { describeFailure } from "../../args/errors.ts";
-import { parseCount, parseErasure, parsePositive, parseSize } from "../../args/parsers.ts";
+import { parseCount, parseErasure, parseIp, parsePositive, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
 import { sendToParent, startDetached } from "../../connect/detached.ts";
 import { onParentExit } from "../../connect/foreground.ts";
@@ -278,12 +277,6 @@ function parsePort(text: string): number {
   const port = parseCount(text);
   if (port <= MAX_S3_PORT) return port;
   throw usageError(`--port must be at most ${MAX_S3_PORT}, got ${text}`);
-}
-
-function parseIp(address: string): string {
-  if (!isIP(address))
-    throw usageError(`--listen needs an IP address without a port, got "${address}"`);
-  return new SocketAddress({ address, family: isIP(address) === 4 ? "ipv4" : "ipv6" }).address;
 }
 
 function parseMonitorCount(text: string): number {

@@ -101,9 +101,13 @@ export function readBucketConfiguration(body: string | Uint8Array): BucketConfig
  */
 export function checkLocation(location: string | undefined, region: string): boolean {
   if (location === undefined || [region, "default", ""].includes(location)) return false;
-  if (region === "us-east-1" && AMAZON_LOCATION.test(location)) return true;
+  if (region === "us-east-1" && isAmazonLocation(location)) return true;
   const details = { LocationConstraint: location };
   throw new S3Error("InvalidLocationConstraint", undefined, { details });
+}
+
+export function isAmazonLocation(location: string): boolean {
+  return AMAZON_LOCATION.test(location);
 }
 
 /** S3 reports us-east-1 as an empty location. */

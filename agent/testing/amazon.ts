@@ -1,0 +1,112 @@
+/**
+ * Makes a test cluster as strict as Amazon S3. This layer only refuses requests and tightens
+ * defaults. The gateway still authenticates and authorizes everything that is executed.
+ */
+import { encode } from "../../cluster/wire/codec.ts";
+import {
+  storedOwnership,
+  storedPublicAccessBlock,
+} from "../../gateway/s3/handlers/stored-settings.ts";
+import { locationXml } from "../../gateway/s3/protocol/bucket-xml.ts";
+import { isServiceError } from "../../gateway/service-error.ts";
+import type { SwiftGateway } from "../../gateway/swift/gateway.ts";
+import { findRefusal, readLocation, toRegion } from "./amazon-rules.ts";
+import { type Exchange, holdReply, peekBody, type Reply, sendReply, xmlReply } from "./exchange.ts";
+
+const MAX_DOCUMENT_BYTES = 256 << 10;
+const REGION_HEADER = "x-amz-bucket-region";
+const INSPECTED_BODIES: readonly string[] = ["CreateBucket", "PutBucketPolicy"];
+
+const ACLS_DISABLED = encode(storedOwnership, "BucketOwnerEnforced");
+const PUBLIC_ACCESS_BLOCKED = encode(storedPublicAccessBlock, {
+  blockPublicAcls: true,
+  ignorePublicAcls: true,
+  blockPublicPolicy: true,
+  restrictPublicBuckets: true,
+});
+
+export class AmazonLayer {
+  readonly #gateway: SwiftGateway;
+  /** The region of each bucket that was created through this layer. Kelp itself stores none. */
+  readonly #regions = new Map<string, string>();
+
+  constructor(gateway: SwiftGateway) {
+    this.#gateway = gateway;
+    hideInvocationIds(gateway);
+  }
+
+  /** `serve` passes the request to the gateway. */
+  async handle(exchange: Exchange, serve: () => void): Promise<void> {
+    const { request, route } = exchange;
+    const { operation, bucket = "" } = route;
+    const isInspected = INSPECTED_BODIES.includes(operation);
+    const body = isInspected ? await peekBody(exchange, MAX_DOCUMENT_BYTES) : undefined;
+    const bucketRegion = this.#regions.get(bucket);
+    const refusal = findRefusal({ headers: request.headers, route, body, bucketRegion });
+    if (refusal !== undefined) return sendReply(exchange, refusal);
+
+    const onSuccess = (change: (reply: Reply) => Promise<Reply> | Reply): void =>
+      holdReply(exchange, async (reply) => (reply.status < 300 ? await change(reply) : reply));
+    if (operation === "CreateBucket" && !(await hasBucket(this.#gateway, bucket))) {
+      onSuccess(async (reply) => {
+        await this.adopt(bucket, toRegion(readLocation(body) ?? this.#gateway.region));
+        return reply;
+      });
+    } else if (operation === "DeleteBucket") {
+      onSuccess((reply) => {
+        this.#regions.delete(bucket);
+        return reply;
+      });
+    } else if (operation === "GetBucketLocation" && bucketRegion !== undefined) {
+      onSuccess(() => xmlReply(200, locationXml(bucketRegion)));
+    } else if (operation === "HeadBucket" && bucketRegion !== undefined) {
+      onSuccess((reply) => withRegionHeader(reply, bucketRegion));
+    }
+    serve();
+  }
+
+  /** Gives a new bucket its region and Amazon's defaults. A bucket with a policy stays public. */
+  async adopt(name: string, region: string): Promise<void> {
+    const { buckets } = this.#gateway;
+    const load = () => buckets.get({ tenant: "", name });
+    this.#regions.set(name, region);
+    const { settings } = await load();
+    if (!settings.has("ownership")) await buckets.set(await load(), "ownership", ACLS_DISABLED);
+    if (!settings.has("policy"))
+      await buckets.set(await load(), "publicAccessBlock", PUBLIC_ACCESS_BLOCKED);
+  }
+
+  /** Call when all buckets have been removed. */
+  forgetBuckets(): void {
+    this.#regions.clear();
+  }
+}
+
+export async function hasBucket({ buckets }: SwiftGateway, name: string): Promise<boolean> {
+  try {
+    await buckets.get({ tenant: "", name });
+    return true;
+  } catch (error) {
+    if (isServiceError(error, "BUCKET_NOT_FOUND")) return false;
+    throw error;
+  }
+}
+
+/**
+ * The gateway recognizes a retried conditional write by its invocation ID, whereas Amazon responds
+ * with 412. The header is signed, so it can be removed only after the signature has been verified.
+ */
+function hideInvocationIds({ authenticator }: SwiftGateway): void {
+  const authenticate = authenticator.authenticate.bind(authenticator);
+  authenticator.authenticate = (request, context) => {
+    const identity = authenticate(request, context);
+    const { "amz-sdk-invocation-id": _, ...headers } = identity.headers;
+    return { ...identity, headers };
+  };
+}
+
+function withRegionHeader(reply: Reply, region: string): Reply {
+  const isRegion = (index: number) => reply.headers[index - 1] === REGION_HEADER;
+  const headers = reply.headers.map((text, index) => (isRegion(index) ? region : text));
+  return { ...reply, headers };
+}

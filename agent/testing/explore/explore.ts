@@ -1,0 +1,97 @@
+/** Reruns a command with one fault at a time, and confirms each failure before it is reported. */
+import type { LoggedRequest } from "../fault-types.ts";
+import type { Exit } from "./child.ts";
+import { planTrials, type Trial } from "./trials.ts";
+
+/** One run of the command on a reset cluster, followed by the check. */
+export interface Run {
+  readonly command: Exit;
+  /** Undefined if the user gave no check. */
+  readonly check: Exit | undefined;
+  /** Those of the command, without those of the check. */
+  readonly requests: readonly LoggedRequest[];
+}
+
+/** "wrong data" means that the check failed, and "gave up" that only the command did. */
+export type Verdict = "passed" | "gave up" | "wrong data";
+
+export interface Finding {
+  readonly verdict: Exclude<Verdict, "passed">;
+  readonly trial: Trial;
+  readonly run: Run;
+  /** Further trials of the same fault and operation that ended in the same way, each run once. */
+  readonly similar: Trial[];
+}
+
+export interface Exploration {
+  readonly findings: readonly Finding[];
+  /** The trials whose failure did not repeat, or came without the fault. */
+  readonly unconfirmed: readonly Trial[];
+  /** The trials whose request was not sent again, so that they tested nothing. */
+  readonly missed: readonly Trial[];
+  /** A run without a fault that failed, and so ended the exploration. */
+  readonly failedCleanRun: Run | undefined;
+  readonly triedCount: number;
+  readonly plannedCount: number;
+}
+
+export interface Explorer {
+  run(trial?: Trial): Promise<Run>;
+  hasTime(): boolean;
+  onTrial(trial: Trial, triedCount: number, plannedCount: number): void;
+  onFinding(finding: Finding): void;
+}
+
+export function judge({ command, check }: Run): Verdict {
+  if (check !== undefined && check.status !== 0) return "wrong data";
+  return command.status === 0 ? "passed" : "gave up";
+}
+
+/** `recorded` is a run without a fault that passed. */
+export async function explore(explorer: Explorer, recorded: Run): Promise<Exploration> {
+  const trials = planTrials(recorded.requests);
+  const findings: Finding[] = [];
+  const unconfirmed: Trial[] = [];
+  const missed: Trial[] = [];
+  let failedCleanRun: Run | undefined;
+  let triedCount = 0;
+  for (const trial of trials) {
+    if (!explorer.hasTime()) break;
+    explorer.onTrial(trial, triedCount, trials.length);
+    triedCount += 1;
+    const run = await explorer.run(trial);
+    const verdict = judge(run);
+    if (verdict === "passed") {
+      if (!hasFault(run)) missed.push(trial);
+      continue;
+    }
+    const known = findings.find((finding) => isSimilar(finding, trial, verdict));
+    if (known !== undefined && hasFault(run)) {
+      known.similar.push(trial);
+      continue;
+    }
+    const repeated = await explorer.run(trial);
+    const clean = await explorer.run();
+    if (judge(clean) !== "passed") {
+      failedCleanRun = clean;
+      break;
+    }
+    if (hasFault(run) && hasFault(repeated) && judge(repeated) === verdict) {
+      const finding = { verdict, trial, run: repeated, similar: [] };
+      findings.push(finding);
+      explorer.onFinding(finding);
+    } else {
+      unconfirmed.push(trial);
+    }
+  }
+  return { findings, unconfirmed, missed, failedCleanRun, triedCount, plannedCount: trials.length };
+}
+
+function hasFault({ requests }: Run): boolean {
+  return requests.some(({ fault }) => fault !== undefined);
+}
+
+function isSimilar(finding: Finding, { type, operation }: Trial, verdict: Verdict): boolean {
+  const { trial } = finding;
+  return finding.verdict === verdict && trial.type === type && trial.operation === operation;
+}

@@ -1,0 +1,188 @@
+/** The text that `kelp test` prints about faults and what they broke. */
+import { stripVTControlCharacters } from "node:util";
+import type { Exit } from "../../../agent/testing/explore/child.ts";
+import type { Exploration, Finding, Run } from "../../../agent/testing/explore/explore.ts";
+import type { Trial } from "../../../agent/testing/explore/trials.ts";
+import type { FaultType, LoggedRequest } from "../../../agent/testing/fault-types.ts";
+import { formatQuantity, sanitize, shellQuote, truncate } from "../../../cluster/base/format.ts";
+import { formatInvocation, readInvocation } from "../../output/invocation.ts";
+import { wrapText } from "../../output/text.ts";
+import type { Flags } from "./flags.ts";
+
+const WIDTH = 80;
+const REQUESTS_BEFORE = 3;
+const REQUESTS_AFTER = 5;
+const OUTPUT_LINES = 6;
+const MAX_LISTED_TRIALS = 8;
+
+const CLIENT_SAW: Readonly<Record<FaultType, string>> = {
+  "slow-down": "got a 503",
+  "internal-error": "got a 500",
+  "embedded-error": "got a 200 with an error in its body",
+  conflict: "got a 409",
+  delay: "had to wait",
+  "truncate-body": "saw the connection close in the middle of the response",
+  "drop-response": "saw the connection close without a response",
+  "error-after-write": "got a 500",
+  "late-write": "saw the connection close without a response",
+};
+
+interface Invocation {
+  readonly flags: Flags;
+  readonly command: readonly string[];
+}
+
+/** The syntax of --fault. */
+export function formatTrial({ type, operation, ordinal }: Trial): string {
+  return `${type}:${operation}:${ordinal}`;
+}
+
+/** Giving up is acceptable only if a check has shown that the data is still right. */
+export function hasProblems(exploration: Exploration, hasCheck: boolean): boolean {
+  const { findings, unconfirmed, failedCleanRun } = exploration;
+  if (failedCleanRun !== undefined || unconfirmed.length > 0) return true;
+  return findings.some(({ verdict }) => verdict === "wrong data" || !hasCheck);
+}
+
+export function formatFinding({ verdict, trial, run }: Finding, invocation: Invocation): string {
+  const title = nameVerdict(verdict, run.check !== undefined);
+  return [
+    `\n${title} after ${formatTrial(trial)}\n`,
+    formatFaults(run),
+    "\n",
+    formatFailedRun(run),
+    `\n  Replay it:\n    ${formatReplay(trial, invocation)}\n`,
+  ].join("");
+}
+
+function nameVerdict(verdict: Finding["verdict"], hasCheck: boolean): string {
+  if (verdict === "wrong data") return "WRONG DATA";
+  return hasCheck ? "GAVE UP" : "FAILED";
+}
+
+/** Describes the first fault of a run, with the requests around it. */
+export function formatFaults({ requests }: Run): string {
+  const index = requests.findIndex(({ fault }) => fault !== undefined);
+  const faulted = requests[index];
+  if (faulted?.fault === undefined) return "kelp: no request matched the fault\n";
+  const shown = requests.slice(Math.max(index - REQUESTS_BEFORE, 0), index + 1 + REQUESTS_AFTER);
+  const nameWidth = Math.max(...shown.map((request) => nameRequest(request).length));
+  const lines = shown.map((request) => formatRequest(request, nameWidth));
+  const sentence = explainFault(faulted.fault, faulted, requests.slice(index + 1));
+  return `\n${lines.join("")}\n${formatParagraph(sentence, "  ")}`;
+}
+
+function nameRequest({ operation, ordinal }: LoggedRequest): string {
+  return `${operation} ${ordinal}`;
+}
+
+function formatRequest(request: LoggedRequest, nameWidth: number): string {
+  const { bucket = "", key, isConditional, status = "---", fault } = request;
+  const start = `${fault ? ">" : " "} ${status}  ${nameRequest(request).padEnd(nameWidth)}  `;
+  const end = isConditional ? " (conditional)" : "";
+  const target = sanitize(key === undefined ? bucket : `${bucket}/${key}`);
+  return `  ${start}${truncate(target, WIDTH - 2 - start.length - end.length)}${end}\n`;
+}
+
+function explainFault(
+  type: FaultType,
+  faulted: LoggedRequest,
+  later: readonly LoggedRequest[],
+): string {
+  const { operation, bucket, key, status } = faulted;
+  const when = type === "late-write" ? " later, after the client had moved on" : "";
+  const server =
+    status === undefined
+      ? "did not execute the request"
+      : `executed the request${when} (${status})`;
+  const next = later.find(
+    (request) =>
+      request.operation === operation && request.bucket === bucket && request.key === key,
+  );
+  const retry =
+    next === undefined
+      ? "The client did not repeat it."
+      : `The next ${operation} for the same ${key === undefined ? "bucket" : "key"} got ${next.status ?? "no response"}.`;
+  return `The client ${CLIENT_SAW[type]}, and the server ${server}. ${retry}`;
+}
+
+export function formatFailedRun({ command, check }: Run): string {
+  const parts = [
+    command.status === 0
+      ? "  The command reported success.\n"
+      : formatFailure("The command", command),
+  ];
+  if (check !== undefined)
+    parts.push(check.status === 0 ? "  The check passed.\n" : formatFailure("The check", check));
+  return parts.join("");
+}
+
+export function formatFailure(subject: string, { status, isTimedOut, output }: Exit): string {
+  const result = isTimedOut ? "hung, and was killed" : `failed with status ${status}`;
+  const lines = stripVTControlCharacters(output)
+    .split("\n")
+    .filter((line) => line.trim() !== "");
+  const tail = lines.slice(-OUTPUT_LINES).map((line) => `    | ${sanitize(line)}\n`);
+  return `  ${subject} ${result}${tail.length > 0 ? ":" : "."}\n${tail.join("")}`;
+}
+
+function formatReplay(trial: Trial, { flags, command }: Invocation): string {
+  const repeated = [
+    "bucket",
+    "fixtures",
+    "region",
+    "behavior",
+    "listen",
+    "port",
+    "reset",
+    "check",
+  ] as const;
+  const options = repeated.flatMap((name) =>
+    [flags[name] ?? []].flat().flatMap((value) => [`--${name}`, `${value}`]),
+  );
+  const words = ["test", "--fault", formatTrial(trial), ...options, "--", ...command];
+  return `${formatInvocation(readInvocation())} ${words.map(shellQuote).join(" ")}`;
+}
+
+export function formatSummary(exploration: Exploration, hasCheck: boolean): string {
+  const { findings, unconfirmed, missed, failedCleanRun, triedCount, plannedCount } = exploration;
+  const listTrials = (verdict: Finding["verdict"]) =>
+    findings.flatMap((finding) =>
+      finding.verdict === verdict ? [finding.trial, ...finding.similar] : [],
+    );
+  const groups: [string, readonly Trial[]][] = [
+    ["Wrong data", listTrials("wrong data")],
+    [hasCheck ? "Gave up, and the check passed" : "Failed", listTrials("gave up")],
+    ["Flaky, because the failure did not repeat", unconfirmed],
+    ["Not tested, because the request was not sent again", missed],
+  ];
+  const isComplete = triedCount === plannedCount;
+  const tried = `Tried ${isComplete ? "all" : `${triedCount} of`} ${formatQuantity(plannedCount, "fault")}.`;
+  const parts = [
+    `\n${tried}${isComplete || failedCleanRun ? "" : " Raise --budget to try more."}\n`,
+  ];
+  for (const [title, trials] of groups)
+    if (trials.length > 0) parts.push(`${title}: ${trials.length}\n`, formatTrials(trials));
+  if (failedCleanRun !== undefined) {
+    const text =
+      "The command is flaky: a run without a fault failed, so distrust any finding above. " +
+      "If it keeps local state, restore that with --reset.";
+    parts.push(formatParagraph(text), formatFailedRun(failedCleanRun));
+  } else if (findings.length === 0 && unconfirmed.length === 0) {
+    parts.push("None of them broke the command.\n");
+  }
+  if (!hasCheck)
+    parts.push("Only the exit status was checked. Add --check to verify the data too.\n");
+  return parts.join("");
+}
+
+function formatTrials(trials: readonly Trial[]): string {
+  const names = trials.slice(0, MAX_LISTED_TRIALS).map(formatTrial);
+  const rest = trials.length - names.length;
+  return formatParagraph(`${names.join(" ")}${rest > 0 ? ` and ${rest} more` : ""}`, "  ");
+}
+
+function formatParagraph(text: string, indent = ""): string {
+  const lines = wrapText(text, WIDTH - indent.length);
+  return lines.map((line) => `${indent}${line}\n`).join("");
+}
