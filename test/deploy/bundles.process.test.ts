@@ -34,10 +34,15 @@ test("no chunk imports its entry point, whose top-level await may be waiting for
   expect(chunks.filter(importsEntry)).toEqual([]);
 });
 
-test("only kelp-storage/testing contains fault injection", () => {
+test("only the testing library and kelp test contain fault injection", () => {
   const hasFaults = (path: string) =>
     path.endsWith(".js") && readFileSync(path, "utf8").includes("FaultInjector");
-  expect(FILES.filter(hasFaults)).toEqual(["dist/agent/testing/index.js"]);
+  // The bundle "all" has every command for its help, and loads this chunk only to run kelp test.
+  expect(FILES.filter(hasFaults).sort()).toEqual([
+    "dist/agent/testing/index.js",
+    expect.stringMatching(/^dist\/cli\/all\/session-/),
+    expect.stringMatching(/^dist\/cli\/test\/session-/),
+  ]);
 });
 
 test("no bundle contains the simulator or its seeded source of random bytes", () => {

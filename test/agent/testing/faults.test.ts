@@ -71,6 +71,79 @@ test("delay holds a request and then executes it", async () => {
   expect(await exists("late")).toBe(true);
 });
 
+const write = (Key: string, Body: string) => s3.putObject({ Bucket, Key, Body });
+const read = async (Key: string) => (await s3.getObject({ Bucket, Key })).Body?.transformToString();
+
+test.each([1, LARGE_SIZE])("error-after-write commits a PUT of %i bytes", async (size) => {
+  inject({ type: "error-after-write" });
+  await s3.headBucket({ Bucket });
+  await expect(put(`hidden-${size}`, size)).rejects.toMatchObject({ name: "InternalError" });
+  expect(cluster.listRequests().at(-1)).toMatchObject({ status: 200, fault: "error-after-write" });
+  expect(await exists(`hidden-${size}`)).toBe(true);
+});
+
+test("conflict fails only a conditional write", async () => {
+  inject({ type: "conflict" });
+  await put("plain");
+  const conditional = s3.putObject({ Bucket, Key: "contested", Body: "", IfNoneMatch: "*" });
+  await expect(conditional).rejects.toMatchObject({ name: "ConditionalRequestConflict" });
+  expect(await exists("contested")).toBe(false);
+});
+
+test("embedded-error fails each key of a DeleteObjects, and a copy", async () => {
+  inject({ type: "embedded-error", times: 2 });
+  await put("kept<");
+  const { Errors } = await s3.deleteObjects({ Bucket, Delete: { Objects: [{ Key: "kept<" }] } });
+  expect(Errors).toMatchObject([{ Key: "kept<", Code: "InternalError" }]);
+  const copy = s3.copyObject({ Bucket, Key: "copy", CopySource: `${Bucket}/kept%3C` });
+  await expect(copy).rejects.toMatchObject({ name: "InternalError" });
+  expect([await exists("kept<"), await exists("copy")]).toEqual([true, false]);
+});
+
+test("late-write overwrites the write that follows its retry", async () => {
+  inject({ type: "late-write" });
+  await expect(write("state", "old")).rejects.toMatchObject(DISCONNECTED);
+  expect(await exists("state")).toBe(false);
+  await write("state", "old");
+  await write("unrelated", "");
+  await write("state", "new");
+  expect(await read("state")).toBe("old");
+  await write("state", "newest");
+  expect(await read("state")).toBe("newest");
+});
+
+test.each([0, LARGE_SIZE])("removing late-write executes its PUT of %i bytes", async (size) => {
+  const fault = inject({ type: "late-write" });
+  await expect(put(`held-${size}`, size)).rejects.toMatchObject(DISCONNECTED);
+  await fault.remove();
+  expect(await s3.headObject({ Bucket, Key: `held-${size}` })).toMatchObject({
+    ContentLength: size,
+  });
+});
+
+test("a late write does not bring back a deleted object", async () => {
+  const fault = inject({ type: "late-write" });
+  await expect(put("lock")).rejects.toMatchObject(DISCONNECTED);
+  await s3.deleteObjects({ Bucket, Delete: { Objects: [{ Key: "lock" }] } });
+  await fault.remove();
+  expect(await exists("lock")).toBe(false);
+});
+
+test("a late write is authenticated", async () => {
+  const fault = inject({ type: "late-write" });
+  const stranger = connectSdk({ ...cluster, secretKey: "wrong" });
+  await expect(stranger.putObject({ Bucket, Key: "forged", Body: "" })).rejects.toThrow();
+  await fault.remove();
+  expect(cluster.listRequests().at(-1)).toMatchObject({ key: "forged", status: 403 });
+  expect(await exists("forged")).toBe(false);
+});
+
+test("ordinal skips the earlier matching requests", async () => {
+  inject({ type: "slow-down", operation: "PutObject", ordinal: 3 });
+  await s3.headBucket({ Bucket });
+  expect(await listFailedPuts(["a", "b", "c", "d"])).toEqual(["c"]);
+});
+
 test("selects requests by operation, bucket and key", async () => {
   const type = "slow-down";
   const faults = [
@@ -116,6 +189,7 @@ test.each<object>([
   { Key: "a" },
   { rate: 20 },
   { times: 0 },
+  { ordinal: 0 },
 ])("rejects %o and injects nothing", async (options) => {
   const error = expect.objectContaining({ code: "CONFIG_INVALID" });
   expect(() => inject({ type: "slow-down", ...options })).toThrow(error);

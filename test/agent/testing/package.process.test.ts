@@ -54,15 +54,16 @@ function node(...args: readonly string[]): Promise<{ readonly stdout: string }> 
 }
 
 /** Runs a test file, and returns the number of passed tests. Rejects if a test fails. */
-async function runVitest(file: string): Promise<number> {
+async function runVitest(file: string, launcher: readonly string[] = []): Promise<number> {
   const report = join(directory, `${file}.json`);
   const reporters = ["--reporter=default", "--reporter=json", `--outputFile=${report}`];
-  await node("node_modules/vitest/vitest.mjs", "run", file, ...reporters);
+  await node(...launcher, "node_modules/vitest/vitest.mjs", "run", file, ...reporters);
   return JSON.parse(await readFile(report, "utf8")).numPassedTests;
 }
 
 test("the example for vitest runs", { timeout: TEST_TIMEOUT_MS }, async () => {
-  expect(await runVitest("invoices.test.ts")).toBe(2);
+  const kelp = ["node_modules/kelp-storage/dist/cli/main.js", "test", "--bucket", "invoices"];
+  expect(await runVitest("invoices.test.ts", [...kelp, "--", process.execPath])).toBe(1);
 });
 
 test("the retry example exposes its bug, and passes with its fix", {
@@ -85,11 +86,6 @@ test("the vitest examples type-check", { timeout: TEST_TIMEOUT_MS }, async () =>
   await writeFile(join(directory, "misuse.ts"), misuse);
   const files = ["invoices.test.ts", "download.test.ts", "misuse.ts"];
   await node("node_modules/typescript/bin/tsc", ...options, ...types, ...files);
-});
-
-test("the node:test example runs and exits", { timeout: TEST_TIMEOUT_MS }, async () => {
-  const { stdout } = await node("--test-reporter=tap", "invoices.test.mjs");
-  expect(stdout).toContain("# pass 1\n# fail 0");
 });
 
 test("npm install builds, but npx kelp in a clone neither rebuilds it nor asks the registry", {

@@ -3,7 +3,12 @@ import type { Cluster } from "../../../agent/testing/index.ts";
 
 /** By default the client never retries, so that a test sees every failure. */
 export function connectSdk(
-  { endpoint, region, accessKey, secretKey }: Cluster,
+  {
+    endpoint,
+    region,
+    accessKey,
+    secretKey,
+  }: Pick<Cluster, "endpoint" | "region" | "accessKey" | "secretKey">,
   maxAttempts = 1,
 ): S3 {
   const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
