@@ -7,7 +7,8 @@ import { basename, join } from "node:path";
 // The container's command may be wrapped by an init process or by `sh -c`.
 const words = readFileSync("/proc/1/cmdline", "utf8").split(/[\0\s=]+/);
 const [name, args] = [basename(process.argv[1]), process.argv.slice(2)];
-const isTestServer = words.some((word, at) => word === "test" && words[at - 1]?.endsWith("kelp"));
+// With a command, `kelp test` uses a free port, and ends by itself.
+const isTestServer = words[words.indexOf("test") - 1]?.endsWith("kelp") && !words.includes("--");
 const url = args.find((arg) => arg.includes("/minio/health/"));
 
 process.on("uncaughtException", ({ message }) => {

@@ -11,7 +11,7 @@ import { errorReply, errorXml, type Reply, xmlReply } from "./exchange.ts";
 export interface Facts {
   readonly headers: HttpRequest["headers"];
   readonly route: Pick<Route, "operation" | "query">;
-  /** Only that of CreateBucket and PutBucketPolicy. */
+  /** The request body, which is needed only for CreateBucket and PutBucketPolicy. */
   readonly body: Buffer | undefined;
   /** Undefined if the bucket does not exist, or its region is unknown. */
   readonly bucketRegion: string | undefined;

@@ -37,14 +37,13 @@ export class AmazonLayer {
 
   /** `serve` passes the request to the gateway. */
   async handle(exchange: Exchange, serve: () => void): Promise<void> {
-    const { request, route } = exchange;
-    const { operation, bucket = "" } = route;
+    const { operation, bucket = "" } = exchange.route;
     const isInspected = INSPECTED_BODIES.includes(operation);
     const body = isInspected ? await peekBody(exchange, MAX_DOCUMENT_BYTES) : undefined;
-    const bucketRegion = this.#regions.get(bucket);
-    const refusal = findRefusal({ headers: request.headers, route, body, bucketRegion });
+    const refusal = this.findRefusal(exchange, body);
     if (refusal !== undefined) return sendReply(exchange, refusal);
 
+    const bucketRegion = this.#regions.get(bucket);
     const onSuccess = (change: (reply: Reply) => Promise<Reply> | Reply): void =>
       holdReply(exchange, async (reply) => (reply.status < 300 ? await change(reply) : reply));
     if (operation === "CreateBucket" && !(await hasBucket(this.#gateway, bucket))) {
@@ -63,6 +62,11 @@ export class AmazonLayer {
       onSuccess((reply) => withRegionHeader(reply, bucketRegion));
     }
     serve();
+  }
+
+  findRefusal({ request: { headers }, route }: Exchange, body: Buffer | undefined) {
+    const bucketRegion = this.#regions.get(route.bucket ?? "");
+    return findRefusal({ headers, route, body, bucketRegion });
   }
 
   /** Gives a new bucket its region and Amazon's defaults. A bucket with a policy stays public. */

@@ -3,8 +3,8 @@
  * cluster and read the request log. Its paths cannot collide with S3, because a bucket name never
  * starts with an underscore.
  *
- * It keeps its own faults and log, so that a reset by the command under test leaves those of
- * `--explore` and `--fault` alone.
+ * It keeps its own faults and log, so that a reset by the command under test does not remove a
+ * fault of `--explore` or `--fault` that has yet to fire.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import { isSameSecret } from "../../cluster/auth/secrets.ts";
@@ -39,7 +39,7 @@ export class ControlInterface {
   /** Removes this interface's faults and log entries, and restores the cluster's initial data. */
   async reset(): Promise<void> {
     const { front, resetData } = await this.#target.promise;
-    front.faults.abortPending();
+    await front.faults.abortPending();
     await this.#removeFaults();
     await resetData();
     this.#log.clear();

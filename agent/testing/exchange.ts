@@ -47,8 +47,15 @@ export function openExchange(
   const { operation, bucket, key } = route;
   const { method, headers } = request;
   const isConditional = !isRead(request) && ("if-match" in headers || "if-none-match" in headers);
-  const result = { status: undefined, fault: undefined };
-  const record = { operation, method, bucket, key, isConditional, ...result };
+  const record = {
+    operation,
+    method,
+    bucket,
+    key,
+    isConditional,
+    status: undefined,
+    fault: undefined,
+  };
   return { message, response, request, route, record };
 }
 
@@ -93,7 +100,9 @@ export function holdReply({ response }: Exchange, change: (reply: Reply) => Prom
     write: (chunk: string | Uint8Array) => chunks.push(Buffer.from(chunk)) > 0,
     end(chunk: string | Uint8Array = "") {
       const body = Buffer.concat([...chunks, Buffer.from(chunk)]);
-      change({ ...head, body }).then(send, () => response.destroy());
+      change({ ...head, body })
+        .then(send)
+        .catch(() => response.destroy());
       return response;
     },
   });
@@ -108,7 +117,11 @@ export function peekBody(
   maxBytes: number,
 ): Promise<Buffer | undefined> {
   if (!hasBody(message)) return Promise.resolve(Buffer.alloc(0));
-  if (message.headers.expect?.toLowerCase() === "100-continue") response.writeContinue();
+  if (message.headers.expect?.toLowerCase() === "100-continue") {
+    response.writeContinue();
+    // The gateway would send another one when it reads the body.
+    response.writeContinue = () => {};
+  }
   const { promise, resolve } = Promise.withResolvers<Buffer | undefined>();
   const chunks: Buffer[] = [];
   let size = 0;
@@ -131,7 +144,7 @@ function hasBody({ headers }: IncomingMessage): boolean {
 }
 
 /** Executes a request without a connection. It is authenticated and authorized like any other. */
-export function execute(
+export function callGateway(
   gateway: SwiftGateway,
   request: HttpRequest,
   chunks: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,

@@ -6,7 +6,6 @@ import { createPrng, randomChance } from "../../cluster/base/prng.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
 import { HANDLERS } from "../../gateway/s3/handlers/operations.ts";
 import { deletedXml, readDelete } from "../../gateway/s3/protocol/delete-objects.ts";
-import type { SwiftGateway } from "../../gateway/swift/gateway.ts";
 import {
   type Exchange,
   errorReply,
@@ -17,7 +16,7 @@ import {
   xmlReply,
 } from "./exchange.ts";
 import type { Fault, FaultOptions, FaultType, LoggedRequest } from "./fault-types.ts";
-import { LateWrites } from "./late-writes.ts";
+import { type Deliver, LateWrites } from "./late-writes.ts";
 import { checkName, checkOptions, integerBetween, type OptionRules, TEXT } from "./options.ts";
 
 export const MAX_FAULTS = 1_000;
@@ -37,6 +36,10 @@ export function isWrite({ method, bucket }: Summary): boolean {
   return bucket !== undefined && ["PUT", "POST", "DELETE"].includes(method);
 }
 
+export function changesObjects(request: Summary): boolean {
+  return isWrite(request) && (request.key !== undefined || request.operation === "DeleteObjects");
+}
+
 /** The requests that each type of fault can affect. */
 export const IS_APPLICABLE: Readonly<Record<FaultType, (request: Summary) => boolean>> = {
   "slow-down": () => true,
@@ -47,7 +50,7 @@ export const IS_APPLICABLE: Readonly<Record<FaultType, (request: Summary) => boo
   "truncate-body": () => true,
   "drop-response": () => true,
   "error-after-write": isWrite,
-  "late-write": isWrite,
+  "late-write": changesObjects,
 };
 
 const RULES: OptionRules<FaultOptions> = {
@@ -76,7 +79,9 @@ export function checkFault(options: FaultOptions): void {
 
 interface Trigger {
   readonly options: FaultOptions;
-  /** Returns whether the fault affects the request, and counts it if so. */
+  /** The number of requests that the options have selected, whether or not they were affected. */
+  matchCount: number;
+  /** Returns whether the fault affects a selected request, and counts it if so. */
   fire(request: Summary): boolean;
 }
 
@@ -86,8 +91,8 @@ export class FaultInjector {
   readonly #delayed = new Set<Exchange>();
   readonly #lateWrites: LateWrites;
 
-  constructor(gateway: SwiftGateway) {
-    this.#lateWrites = new LateWrites(gateway);
+  constructor(deliverLate: Deliver) {
+    this.#lateWrites = new LateWrites(deliverLate);
   }
 
   inject(options: FaultOptions): Fault {
@@ -97,11 +102,8 @@ export class FaultInjector {
     const { type, ordinal = 1, rate, seed = 0 } = options;
     const times = options.times ?? (rate === undefined ? 1 : Infinity);
     const prng = createPrng(seed);
-    let matchCount = 0;
     const fire = (request: Summary): boolean => {
-      if (!isSelected(options, request)) return false;
-      matchCount += 1;
-      if (matchCount < ordinal || !IS_APPLICABLE[type](request)) return false;
+      if (trigger.matchCount < ordinal || !IS_APPLICABLE[type](request)) return false;
       if (!randomChance(prng, rate ?? 1)) return false;
       fault.count += 1;
       if (fault.count === times) this.#triggers.delete(trigger);
@@ -111,7 +113,7 @@ export class FaultInjector {
       this.#triggers.delete(trigger);
       return this.#lateWrites.releaseAll(trigger);
     };
-    const trigger = { options, fire };
+    const trigger = { options, matchCount: 0, fire };
     const fault = { count: 0, remove };
     this.#triggers.add(trigger);
     return fault;
@@ -120,12 +122,14 @@ export class FaultInjector {
   /** Applies the oldest fault that fires, if any. `serve` passes the request to the gateway. */
   async handle(exchange: Exchange, serve: () => void): Promise<void> {
     const { record } = exchange;
-    const trigger = this.#triggers.values().find(({ fire }) => fire(record));
-    const execute = async (): Promise<void> => {
+    const selecting = [...this.#triggers].filter(({ options }) => isSelected(options, record));
+    for (const trigger of selecting) trigger.matchCount += 1;
+    const trigger = selecting.find(({ fire }) => fire(record));
+    const proceed = async (): Promise<void> => {
       if (isWrite(record)) await this.#lateWrites.order(exchange);
       serve();
     };
-    if (trigger === undefined) return await execute();
+    if (trigger === undefined) return await proceed();
     const { type, delayMs } = trigger.options;
     record.fault = type;
     switch (type) {
@@ -138,26 +142,26 @@ export class FaultInjector {
       case "conflict":
         return sendReply(exchange, errorReply(409, "ConditionalRequestConflict", CONFLICT_MESSAGE));
       case "delay":
-        if (await this.#delay(exchange, delayMs)) await execute();
+        if (await this.#delay(exchange, delayMs)) await proceed();
         return;
       case "truncate-body":
       case "drop-response":
         disconnectAtFirstWrite(exchange, type === "truncate-body");
-        return await execute();
+        return await proceed();
       case "error-after-write":
         holdReply(exchange, async () => toReply(INTERNAL_ERROR));
-        return await execute();
+        return await proceed();
       case "late-write":
         return await this.#lateWrites.hold(exchange, trigger);
     }
   }
 
   /** Discards the late writes, and fails the delayed requests with an error that SDKs do not retry. */
-  abortPending(): void {
-    this.#lateWrites.discard();
+  abortPending(): Promise<void> {
     for (const exchange of this.#delayed)
       sendReply(exchange, toReply(new S3Error("OperationAborted")));
     this.#delayed.clear();
+    return this.#lateWrites.discard();
   }
 
   /** Removes all faults. Their pending requests are not affected. */
@@ -168,9 +172,13 @@ export class FaultInjector {
   /** Resolves with false if the client has disconnected, or the request was aborted meanwhile. */
   #delay(exchange: Exchange, delayMs: number | undefined): Promise<boolean> {
     this.#delayed.add(exchange);
-    exchange.response.once("close", () => this.#delayed.delete(exchange));
     return new Promise((resolve) => {
-      setTimeout(() => resolve(this.#delayed.delete(exchange)), delayMs).unref();
+      const timer = setTimeout(() => resolve(this.#delayed.delete(exchange)), delayMs).unref();
+      exchange.response.once("close", () => {
+        clearTimeout(timer);
+        this.#delayed.delete(exchange);
+        resolve(false);
+      });
     });
   }
 }

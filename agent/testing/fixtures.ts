@@ -8,7 +8,7 @@ import { configError, messageOf } from "../../cluster/base/error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { LOOPBACK } from "../layout/layout.ts";
 import { type PresetBucket, parseBucket } from "../local/presets.ts";
-import { execute } from "./exchange.ts";
+import { callGateway } from "./exchange.ts";
 import type { OpeningGateway } from "./local-daemons.ts";
 
 const UPLOAD_CONCURRENCY = 16;
@@ -83,7 +83,7 @@ async function upload({ gateway, user }: OpeningGateway, file: FixtureFile): Pro
   );
   const request = { method, rawPath, rawQuery: "", headers, remoteAddress: LOOPBACK };
   await using handle = await open(path);
-  const { status, body } = await execute(gateway, request, handle.createReadStream());
+  const { status, body } = await callGateway(gateway, request, handle.createReadStream());
   if (status !== 200)
     throw new Error(/<Message>([^<]*)/.exec(String(body))?.[1] ?? `HTTP ${status}`);
 }

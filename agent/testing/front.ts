@@ -2,11 +2,14 @@
  * The layers in front of a test cluster's gateway. An S3 request passes the request logs, the faults
  * and Amazon's rules, in that order. They wrap the request listener of the gateway's HTTP server, so
  * unlike a proxy, they add no hop.
+ *
+ * A layer changes a response by replacing its methods before it calls the next layer, so a response
+ * passes the layers in reverse. The status is recorded between Amazon's rules and the faults.
  */
 import type { RequestListener, Server } from "node:http";
 import type { SwiftGateway } from "../../gateway/swift/gateway.ts";
 import { AmazonLayer } from "./amazon.ts";
-import { type Exchange, openExchange } from "./exchange.ts";
+import { callGateway, type Exchange, openExchange } from "./exchange.ts";
 import { FaultInjector } from "./faults.ts";
 import type { RequestLog } from "./request-log.ts";
 
@@ -18,7 +21,10 @@ export class Front {
   readonly logs = new Set<RequestLog>();
 
   constructor(server: Server, gateway: SwiftGateway, isAmazon: boolean) {
-    this.faults = new FaultInjector(gateway);
+    this.faults = new FaultInjector(async (exchange, body) => {
+      const refusal = this.amazon?.findRefusal(exchange, body);
+      return (refusal ?? (await callGateway(gateway, exchange.request, [body]))).status;
+    });
     this.amazon = isAmazon ? new AmazonLayer(gateway) : undefined;
     wrapListener(server, (listener) => (message, response) => {
       const exchange = openExchange(message, response);
@@ -30,13 +36,13 @@ export class Front {
   #handle(exchange: Exchange, serve: () => void): void {
     // The layers fail only if the cluster does, and then the client needs to retry.
     const disconnect = () => exchange.response.destroy();
-    const execute = (): void => {
+    const applyRules = (): void => {
       recordStatus(exchange);
       if (this.amazon === undefined) serve();
       else this.amazon.handle(exchange, serve).catch(disconnect);
     };
     for (const log of this.logs) log.add(exchange.record);
-    this.faults.handle(exchange, execute).catch(disconnect);
+    this.faults.handle(exchange, applyRules).catch(disconnect);
   }
 }
 

@@ -1,10 +1,11 @@
 /** Deletes everything that S3 and Swift clients have stored, despite policies and object lock. */
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import type { RunningGateway } from "../../gateway/daemon/gateway-process.ts";
 import { listLocalVersions } from "../../gateway/replication/local-source.ts";
 import { parseVersionId } from "../../gateway/s3/protocol/names.ts";
 import { isServiceError } from "../../gateway/service-error.ts";
 import type { Bucket, Buckets } from "../../gateway/store/buckets.ts";
-import type { SwiftGateway } from "../../gateway/swift/gateway.ts";
+import { collectUnpinned } from "../../gateway/store/collector.ts";
 import { NO_SETTINGS } from "../../gateway/swift/settings.ts";
 
 /**
@@ -13,10 +14,15 @@ import { NO_SETTINGS } from "../../gateway/swift/settings.ts";
  */
 const MAX_ATTEMPTS = 100;
 
-export async function eraseAccount({ buckets, swift }: SwiftGateway, owner: string): Promise<void> {
+export async function eraseAccount(
+  { gateway: { buckets, swift }, collector }: Pick<RunningGateway, "gateway" | "collector">,
+  owner: string,
+): Promise<void> {
   await swift.accounts.update(owner, () => NO_SETTINGS);
   for await (const bucket of buckets.listOwnedBy(owner))
     await eraseBucket(buckets, await buckets.get(bucket));
+  // Free the memory now. The grace period only protects reads, and their test has ended.
+  await collectUnpinned(collector, async () => new Set());
 }
 
 async function eraseBucket(buckets: Buckets, bucket: Bucket, attempt = 1): Promise<void> {

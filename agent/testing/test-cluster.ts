@@ -4,7 +4,6 @@ import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { configError } from "../../cluster/base/error.ts";
 import { formatAddress } from "../../cluster/net/address.ts";
-import { collectUnpinned } from "../../gateway/store/collector.ts";
 import { AUTH_PATH } from "../../gateway/swift/route.ts";
 import { LOOPBACK } from "../layout/layout.ts";
 import { ensureBucket } from "../local/initial-buckets.ts";
@@ -45,18 +44,20 @@ export interface TestCluster {
 export interface ServerOptions {
   /** The IP address of the S3 port. Defaults to loopback. */
   readonly host?: string | undefined;
+  /** Created in addition to those of the options. */
+  readonly buckets?: readonly PresetBucket[];
   /** Runs before the S3 port opens. */
   readonly onServer?: (server: Server) => void;
 }
 
 export async function openTestCluster(
   options: ClusterOptions,
-  { host = LOOPBACK, onServer }: ServerOptions = {},
+  { host = LOOPBACK, buckets = [], onServer }: ServerOptions = {},
 ): Promise<TestCluster> {
   checkOptions(options, RULES);
   const { directory, port, accessKey, secretKey, region = DEFAULT_REGION } = options;
   const key = parseKey([accessKey, secretKey], ["accessKey", "secretKey"]);
-  const initialData = await readInitialData(options);
+  const initialData = await readInitialData(options, buckets);
   const storage = await (directory === undefined
     ? createMemoryStorage(options)
     : openDirectoryStorage(directory, options));
@@ -86,17 +87,15 @@ export async function openTestCluster(
     await stop().catch(() => {});
     throw error;
   });
-  const { address, gateway, collector, user, zookeeper } = started;
+  const { address, user, zookeeper } = started;
   const { front } = assertDefined(opened, "the front of a gateway that listens");
 
   const erase = async (): Promise<void> => {
-    front.faults.abortPending();
+    await front.faults.abortPending();
     await daemons.startKilledOsds();
     await daemons.waitForClean(CLEAN_TIMEOUT_MS);
-    await eraseAccount(gateway, user.user.id);
+    await eraseAccount(started, user.user.id);
     front.amazon?.forgetBuckets();
-    // Free the memory now. The grace period only protects reads, and their test has ended.
-    await collectUnpinned(collector, async () => new Set());
     await loadInitialData({ ...started, front }, initialData);
   };
   // Resets run one at a time, because each would erase the other's initial data.
@@ -130,8 +129,11 @@ export async function openTestCluster(
   return { cluster, front, resetData };
 }
 
-async function readInitialData({ buckets = [], fixtures }: ClusterOptions): Promise<Fixtures> {
-  const named: PresetBucket[] = buckets.map((text) => parseBucket(text, "buckets"));
+async function readInitialData(
+  { buckets = [], fixtures }: ClusterOptions,
+  presets: readonly PresetBucket[],
+): Promise<Fixtures> {
+  const named = [...presets, ...buckets.map((text) => parseBucket(text, "buckets"))];
   if (fixtures === undefined) return { buckets: named, files: [] };
   const listed = await listFixtures(fixtures);
   return { buckets: [...named, ...listed.buckets], files: listed.files };

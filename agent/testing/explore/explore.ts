@@ -1,6 +1,6 @@
 /** Reruns a command with one fault at a time, and confirms each failure before it is reported. */
 import type { LoggedRequest } from "../fault-types.ts";
-import type { Exit } from "./child.ts";
+import type { Exit } from "../child.ts";
 import { planTrials, type Trial } from "./trials.ts";
 
 /** One run of the command on a reset cluster, followed by the check. */
@@ -8,18 +8,18 @@ export interface Run {
   readonly command: Exit;
   /** Undefined if the user gave no check. */
   readonly check: Exit | undefined;
-  /** Those of the command, without those of the check. */
+  /** The command's requests, without those of the check. */
   readonly requests: readonly LoggedRequest[];
 }
 
-/** "wrong data" means that the check failed, and "gave up" that only the command did. */
-export type Verdict = "passed" | "gave up" | "wrong data";
+/** "wrong data" means that the check failed. Otherwise the verdict describes the command. */
+export type Verdict = "passed" | "gave up" | "hung" | "wrong data";
 
 export interface Finding {
   readonly verdict: Exclude<Verdict, "passed">;
   readonly trial: Trial;
   readonly run: Run;
-  /** Further trials of the same fault and operation that ended in the same way, each run once. */
+  /** Further trials of the same fault and kind of request that ended alike. They are not repeated. */
   readonly similar: Trial[];
 }
 
@@ -27,7 +27,7 @@ export interface Exploration {
   readonly findings: readonly Finding[];
   /** The trials whose failure did not repeat, or came without the fault. */
   readonly unconfirmed: readonly Trial[];
-  /** The trials whose request was not sent again, so that they tested nothing. */
+  /** The trials that passed although their fault had no effect, so that they tested nothing. */
   readonly missed: readonly Trial[];
   /** A run without a fault that failed, and so ended the exploration. */
   readonly failedCleanRun: Run | undefined;
@@ -44,6 +44,7 @@ export interface Explorer {
 
 export function judge({ command, check }: Run): Verdict {
   if (check !== undefined && check.status !== 0) return "wrong data";
+  if (command.isTimedOut) return "hung";
   return command.status === 0 ? "passed" : "gave up";
 }
 
@@ -61,12 +62,13 @@ export async function explore(explorer: Explorer, recorded: Run): Promise<Explor
     triedCount += 1;
     const run = await explorer.run(trial);
     const verdict = judge(run);
+    const faulted = findFaulted(run, trial);
     if (verdict === "passed") {
-      if (!hasFault(run)) missed.push(trial);
+      if (faulted === undefined) missed.push(trial);
       continue;
     }
-    const known = findings.find((finding) => isSimilar(finding, trial, verdict));
-    if (known !== undefined && hasFault(run)) {
+    const known = faulted && findings.find((finding) => isSimilar(finding, faulted, verdict));
+    if (known !== undefined) {
       known.similar.push(trial);
       continue;
     }
@@ -76,7 +78,7 @@ export async function explore(explorer: Explorer, recorded: Run): Promise<Explor
       failedCleanRun = clean;
       break;
     }
-    if (hasFault(run) && hasFault(repeated) && judge(repeated) === verdict) {
+    if (faulted && findFaulted(repeated, trial) && judge(repeated) === verdict) {
       const finding = { verdict, trial, run: repeated, similar: [] };
       findings.push(finding);
       explorer.onFinding(finding);
@@ -87,11 +89,18 @@ export async function explore(explorer: Explorer, recorded: Run): Promise<Explor
   return { findings, unconfirmed, missed, failedCleanRun, triedCount, plannedCount: trials.length };
 }
 
-function hasFault({ requests }: Run): boolean {
-  return requests.some(({ fault }) => fault !== undefined);
+/** Ignores the faults that the command injected itself, and a late write that was lost. */
+export function findFaulted({ requests }: Run, trial: Trial): LoggedRequest | undefined {
+  return requests.find(({ fault, operation, ordinal, status }) => {
+    if (fault !== trial.type || operation !== trial.operation || ordinal < trial.ordinal)
+      return false;
+    return fault !== "late-write" || status !== undefined;
+  });
 }
 
-function isSimilar(finding: Finding, { type, operation }: Trial, verdict: Verdict): boolean {
-  const { trial } = finding;
-  return finding.verdict === verdict && trial.type === type && trial.operation === operation;
+function isSimilar(finding: Finding, faulted: LoggedRequest, verdict: Verdict): boolean {
+  const { trial, run } = finding;
+  if (finding.verdict !== verdict || trial.type !== faulted.fault) return false;
+  const { operation, isConditional } = faulted;
+  return trial.operation === operation && findFaulted(run, trial)?.isConditional === isConditional;
 }

@@ -1,7 +1,7 @@
 /** Chooses the faults to try on the requests of a passing run, and their order. */
 import { HANDLERS } from "../../../gateway/s3/handlers/operations.ts";
 import type { FaultType, LoggedRequest } from "../fault-types.ts";
-import { IS_APPLICABLE, isWrite } from "../faults.ts";
+import { changesObjects, IS_APPLICABLE, isWrite } from "../faults.ts";
 
 /** One fault in one request. Keys may differ between runs, so the request is chosen by position. */
 export interface Trial {
@@ -10,7 +10,7 @@ export interface Trial {
   readonly ordinal: number;
 }
 
-/** Those that leave the client in doubt about the outcome come first. */
+/** The faults that leave the client in doubt about the outcome come first. */
 const WRITE_FAULTS: readonly FaultType[] = [
   "drop-response",
   "error-after-write",
@@ -61,16 +61,10 @@ function rankRisk(request: LoggedRequest): number {
   return request.operation === "GetObject" ? 2 : 4;
 }
 
-function changesObjects({ operation, key }: LoggedRequest): boolean {
-  return key !== undefined || operation === "DeleteObjects";
-}
-
 function listFaults(request: LoggedRequest): FaultType[] {
-  return (isWrite(request) ? WRITE_FAULTS : READ_FAULTS).filter((type) => {
-    if (type === "truncate-body") return hasResponseBody(request);
-    if (type === "late-write") return changesObjects(request);
-    return IS_APPLICABLE[type](request);
-  });
+  return (isWrite(request) ? WRITE_FAULTS : READ_FAULTS).filter((type) =>
+    type === "truncate-body" ? hasResponseBody(request) : IS_APPLICABLE[type](request),
+  );
 }
 
 function hasResponseBody({ method, operation }: LoggedRequest): boolean {

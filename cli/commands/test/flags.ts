@@ -10,10 +10,10 @@ Examples:
   kelp test --bucket photos --explore --check ./verify.sh -- ./sync.sh
   kelp test --fixtures testdata/s3
 
-KELP_ACCESS_KEY and KELP_SECRET_KEY set the keys, which are otherwise random.
+KELP_ACCESS_KEY, KELP_SECRET_KEY and KELP_BUCKETS work as for kelp up.
 The exit status is that of the command, or else of --check. With --explore, it
-is 1 if the check found wrong data or the command is flaky. Without a check, any
-failure of the command counts.`;
+is 1 if the check found wrong data, or the command hung or is flaky. Without a
+check, any failure of the command counts.`;
 
 export type Flags = FlagsOf<typeof declareTest>;
 

@@ -1,7 +1,12 @@
 /** The text that `kelp test` prints about faults and what they broke. */
 import { stripVTControlCharacters } from "node:util";
-import type { Exit } from "../../../agent/testing/explore/child.ts";
-import type { Exploration, Finding, Run } from "../../../agent/testing/explore/explore.ts";
+import type { Exit } from "../../../agent/testing/child.ts";
+import {
+  type Exploration,
+  type Finding,
+  findFaulted,
+  type Run,
+} from "../../../agent/testing/explore/explore.ts";
 import type { Trial } from "../../../agent/testing/explore/trials.ts";
 import type { FaultType, LoggedRequest } from "../../../agent/testing/fault-types.ts";
 import { formatQuantity, sanitize, shellQuote, truncate } from "../../../cluster/base/format.ts";
@@ -39,16 +44,17 @@ export function formatTrial({ type, operation, ordinal }: Trial): string {
 
 /** Giving up is acceptable only if a check has shown that the data is still right. */
 export function hasProblems(exploration: Exploration, hasCheck: boolean): boolean {
-  const { findings, unconfirmed, failedCleanRun } = exploration;
+  const { findings, unconfirmed, missed, failedCleanRun, triedCount } = exploration;
   if (failedCleanRun !== undefined || unconfirmed.length > 0) return true;
-  return findings.some(({ verdict }) => verdict === "wrong data" || !hasCheck);
+  if (missed.length === triedCount) return true;
+  return findings.some(({ verdict }) => verdict !== "gave up" || !hasCheck);
 }
 
 export function formatFinding({ verdict, trial, run }: Finding, invocation: Invocation): string {
   const title = nameVerdict(verdict, run.check !== undefined);
   return [
     `\n${title} after ${formatTrial(trial)}\n`,
-    formatFaults(run),
+    formatFault(run, trial),
     "\n",
     formatFailedRun(run),
     `\n  Replay it:\n    ${formatReplay(trial, invocation)}\n`,
@@ -56,19 +62,19 @@ export function formatFinding({ verdict, trial, run }: Finding, invocation: Invo
 }
 
 function nameVerdict(verdict: Finding["verdict"], hasCheck: boolean): string {
-  if (verdict === "wrong data") return "WRONG DATA";
-  return hasCheck ? "GAVE UP" : "FAILED";
+  return verdict === "gave up" && !hasCheck ? "FAILED" : verdict.toUpperCase();
 }
 
-/** Describes the first fault of a run, with the requests around it. */
-export function formatFaults({ requests }: Run): string {
-  const index = requests.findIndex(({ fault }) => fault !== undefined);
-  const faulted = requests[index];
-  if (faulted?.fault === undefined) return "kelp: no request matched the fault\n";
+/** Describes the request that a fault affected, with the requests around it. */
+export function formatFault(run: Run, trial: Trial): string {
+  const { requests } = run;
+  const faulted = findFaulted(run, trial);
+  if (faulted === undefined) return `kelp: the fault ${formatTrial(trial)} affected no request\n`;
+  const index = requests.indexOf(faulted);
   const shown = requests.slice(Math.max(index - REQUESTS_BEFORE, 0), index + 1 + REQUESTS_AFTER);
   const nameWidth = Math.max(...shown.map((request) => nameRequest(request).length));
   const lines = shown.map((request) => formatRequest(request, nameWidth));
-  const sentence = explainFault(faulted.fault, faulted, requests.slice(index + 1));
+  const sentence = explainFault(trial.type, faulted, requests.slice(index + 1));
   return `\n${lines.join("")}\n${formatParagraph(sentence, "  ")}`;
 }
 
@@ -145,35 +151,44 @@ function formatReplay(trial: Trial, { flags, command }: Invocation): string {
 }
 
 export function formatSummary(exploration: Exploration, hasCheck: boolean): string {
-  const { findings, unconfirmed, missed, failedCleanRun, triedCount, plannedCount } = exploration;
-  const listTrials = (verdict: Finding["verdict"]) =>
-    findings.flatMap((finding) =>
-      finding.verdict === verdict ? [finding.trial, ...finding.similar] : [],
-    );
-  const groups: [string, readonly Trial[]][] = [
-    ["Wrong data", listTrials("wrong data")],
-    [hasCheck ? "Gave up, and the check passed" : "Failed", listTrials("gave up")],
-    ["Flaky, because the failure did not repeat", unconfirmed],
-    ["Not tested, because the request was not sent again", missed],
-  ];
-  const isComplete = triedCount === plannedCount;
-  const tried = `Tried ${isComplete ? "all" : `${triedCount} of`} ${formatQuantity(plannedCount, "fault")}.`;
-  const parts = [
-    `\n${tried}${isComplete || failedCleanRun ? "" : " Raise --budget to try more."}\n`,
-  ];
+  const { findings, unconfirmed, missed, triedCount, plannedCount } = exploration;
+  const groups: [string, readonly Trial[]][] = [];
+  const titles = {
+    "wrong data": "Wrong data",
+    hung: "Hung",
+    "gave up": hasCheck ? "Gave up, and the check passed" : "Failed",
+  };
+  for (const [verdict, title] of Object.entries(titles)) {
+    const found = findings.filter((finding) => finding.verdict === verdict);
+    groups.push([title, found.map(({ trial }) => trial)]);
+    groups.push([`${title} (similar, and not repeated)`, found.flatMap(({ similar }) => similar)]);
+  }
+  groups.push(["Flaky, because the failure did not repeat", unconfirmed]);
+  groups.push(["Not tested, because the fault had no effect", missed]);
+
+  const parts = [`\nTried ${triedCount} of ${formatQuantity(plannedCount, "fault")}.\n`];
   for (const [title, trials] of groups)
     if (trials.length > 0) parts.push(`${title}: ${trials.length}\n`, formatTrials(trials));
+  return [...parts, ...formatConclusion(exploration, hasCheck)].join("");
+}
+
+function formatConclusion(exploration: Exploration, hasCheck: boolean): string[] {
+  const { findings, unconfirmed, missed, failedCleanRun, triedCount, plannedCount } = exploration;
   if (failedCleanRun !== undefined) {
     const text =
       "The command is flaky: a run without a fault failed, so distrust any finding above. " +
       "If it keeps local state, restore that with --reset.";
-    parts.push(formatParagraph(text), formatFailedRun(failedCleanRun));
-  } else if (findings.length === 0 && unconfirmed.length === 0) {
-    parts.push("None of them broke the command.\n");
+    return [formatParagraph(text), formatFailedRun(failedCleanRun)];
   }
+  const lines: string[] = [];
+  if (missed.length === triedCount) lines.push("No fault had any effect, so nothing was tested.");
+  else if (findings.length + unconfirmed.length === 0)
+    lines.push("None of them broke the command.");
+  if (missed.length > 0) lines.push("If the command keeps local state, restore that with --reset.");
+  if (triedCount < plannedCount) lines.push("Raise --budget to try the other faults.");
   if (!hasCheck)
-    parts.push("Only the exit status was checked. Add --check to verify the data too.\n");
-  return parts.join("");
+    lines.push("Only the exit status was checked. Add --check to verify the data too.");
+  return lines.map((line) => `${line}\n`);
 }
 
 function formatTrials(trials: readonly Trial[]): string {

@@ -1,7 +1,7 @@
 /** Runs `kelp test` in one of its three modes: serving, one run of a command, and exploration. */
 import { once } from "node:events";
 import { S3_PORT } from "../../../agent/layout/daemons.ts";
-import { parseBucket, takePresets } from "../../../agent/local/presets.ts";
+import { type Presets, parseBucket, takePresets } from "../../../agent/local/presets.ts";
 import type { Cluster, ClusterOptions } from "../../../agent/testing/cluster-types.ts";
 import { ControlInterface } from "../../../agent/testing/control.ts";
 import {
@@ -11,8 +11,9 @@ import {
   listAwsVariables,
   runAttached,
   runCaptured,
+  STOP_SIGNALS,
   statusOfSignal,
-} from "../../../agent/testing/explore/child.ts";
+} from "../../../agent/testing/child.ts";
 import { explore, judge, type Run } from "../../../agent/testing/explore/explore.ts";
 import type { Trial } from "../../../agent/testing/explore/trials.ts";
 import { checkFault } from "../../../agent/testing/faults.ts";
@@ -29,7 +30,7 @@ import { wrapHanging } from "../../output/text.ts";
 import {
   formatFailedRun,
   formatFailure,
-  formatFaults,
+  formatFault,
   formatFinding,
   formatSummary,
   formatTrial,
@@ -43,7 +44,8 @@ const TIMEOUT_FACTOR = 5;
 const TIMEOUT_MARGIN_MS = 30_000;
 /** The longest delay of a timer. The recorded run has no other limit. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
-const STOP_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+/** The log of a run holds twice as many, so that retries cannot push the fault out of it. */
+const MAX_EXPLORED_REQUESTS = 50_000;
 
 interface Session extends TestCluster, ChildOptions {
   readonly command: readonly string[];
@@ -57,15 +59,17 @@ type Launch = (command: readonly string[], options: ChildOptions) => Promise<Exi
 export async function runTest(command: readonly string[], flags: Flags): Promise<number> {
   checkFlags(command, flags);
   const faults = (flags.fault ?? []).map(parseFault);
-  const options = toClusterOptions(flags, command.length === 0 ? S3_PORT : 0);
+  const presets = takePresets({ ...process.env });
+  const buckets = (flags.bucket ?? []).map((text) => parseBucket(text, "--bucket"));
+  const options = toClusterOptions(flags, presets, command.length === 0 ? S3_PORT : 0);
   const stopping = new AbortController();
   const { signal } = stopping;
-  // A second signal ends this process at once, in case the command ignores the first.
-  for (const name of STOP_SIGNALS) process.once(name, () => stopping.abort(name));
+  for (const name of STOP_SIGNALS) process.on(name, () => stopping.abort(name));
 
   const control = new ControlInterface();
   const target = await openTestCluster(options, {
     host: flags.listen,
+    buckets: [...buckets, ...presets.buckets],
     onServer: (server) => wrapListener(server, (next) => control.wrap(next)),
   });
   control.attach(target);
@@ -104,13 +108,10 @@ function parseFault(text: string): Trial {
   return trial;
 }
 
-function toClusterOptions(flags: Flags, defaultPort: number): ClusterOptions {
-  const { bucket: buckets = [], port = defaultPort, fixtures, region, behavior } = flags;
-  for (const text of buckets) parseBucket(text, "--bucket");
-  const { key } = takePresets({ ...process.env });
+function toClusterOptions(flags: Flags, { key }: Presets, defaultPort: number): ClusterOptions {
+  const { port = defaultPort, fixtures, region, behavior } = flags;
   return {
     osds: 1,
-    buckets,
     port,
     ...(fixtures !== undefined && { fixtures }),
     ...(region !== undefined && { region }),
@@ -139,7 +140,7 @@ async function serve({ cluster, signal }: Session, faults: readonly Trial[]): Pr
 
 async function runCommand(session: Session, faults: readonly Trial[]): Promise<number> {
   const run = await runOnce(session, faults, runAttached);
-  if (faults.length > 0) process.stderr.write(formatFaults(run));
+  for (const fault of faults) process.stderr.write(formatFault(run, fault));
   return run.command.status || (run.check?.status ?? 0);
 }
 
@@ -150,7 +151,7 @@ async function runOnce(session: Session, faults: readonly Trial[], launch: Launc
     const exit = await launch(["sh", "-c", flags.reset], session);
     if (exit.status !== 0) throw failure(formatFailure("--reset", exit));
   }
-  const log = new RequestLog();
+  const log = new RequestLog(2 * MAX_EXPLORED_REQUESTS);
   front.logs.add(log);
   const injected = faults.map((fault) => cluster.injectFault(fault));
   const command = await launch(session.command, session);
@@ -203,6 +204,10 @@ function checkRecorded(run: Run): void {
     const problem = "nothing to explore, because the run without faults does not pass";
     throw failure(`${problem}\n${formatFailedRun(run)}`);
   }
+  if (run.requests.length > MAX_EXPLORED_REQUESTS)
+    throw failure(
+      `the command sent over ${MAX_EXPLORED_REQUESTS} requests; explore a smaller test`,
+    );
   if (run.requests.length > 0) return;
   throw failure(
     "the command sent no request to the test cluster, so it may be using another server\n" +

@@ -55,7 +55,7 @@ describe.each(["amazon", "kelp"] as const)("behavior %s", (behavior) => {
   test.each([Bucket, "created"])("ACLs and public policies in the bucket %s", async (name) => {
     await s3.createBucket({ Bucket: name });
     const put = () =>
-      outcomeOf(s3.putObject({ Bucket: name, Key: "a", Body: "", ACL: "public-read" }));
+      outcomeOf(s3.putObject({ Bucket: name, Key: "a", Body: "x", ACL: "public-read" }));
     const Resource = `arn:aws:s3:::${name}/*`;
     const Statement = [{ Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource }];
     const Policy = JSON.stringify({ Version: "2012-10-17", Statement });
@@ -70,7 +70,7 @@ describe.each(["amazon", "kelp"] as const)("behavior %s", (behavior) => {
   });
 
   test("a preset bucket can be public", async () => {
-    await s3.putObject({ Bucket: "open", Key: "a", Body: "" });
+    await s3.putObject({ Bucket: "open", Key: "a", Body: "x" });
     expect((await fetch(`${cluster.endpoint}/open/a`)).status).toBe(200);
   });
 
@@ -95,7 +95,7 @@ describe.each(["amazon", "kelp"] as const)("behavior %s", (behavior) => {
 
   test("a bucket in another region", async () => {
     const west = connectSdk({ ...cluster, region: "us-west-2" });
-    const object = { Bucket: "west", Key: "a", Body: "" };
+    const object = { Bucket: "west", Key: "a", Body: "x" };
     expect(await outcomeOf(west.putObject(object))).toBe("NoSuchBucket");
     await west.createBucket({ Bucket: "west" });
     await west.putObject(object);
@@ -111,6 +111,13 @@ describe.each(["amazon", "kelp"] as const)("behavior %s", (behavior) => {
 
   test("an upload of unknown length", async () => {
     expect(await send("PUT", { key: "a" }, {}, "data")).toBe(refused("MissingContentLength"));
+  });
+
+  test("a late write of unknown length", async () => {
+    const fault = cluster.injectFault({ type: "late-write" });
+    await expect(send("PUT", { key: "a" }, {}, "data")).rejects.toThrow();
+    await fault.remove();
+    expect(await outcomeOf(s3.headObject({ Bucket, Key: "a" }))).toBe(refused("NotFound"));
   });
 
   test("DeleteObjects without a checksum", async () => {

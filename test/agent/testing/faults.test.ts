@@ -85,7 +85,7 @@ test.each([1, LARGE_SIZE])("error-after-write commits a PUT of %i bytes", async 
 test("conflict fails only a conditional write", async () => {
   inject({ type: "conflict" });
   await put("plain");
-  const conditional = s3.putObject({ Bucket, Key: "contested", Body: "", IfNoneMatch: "*" });
+  const conditional = s3.putObject({ Bucket, Key: "contested", Body: "x", IfNoneMatch: "*" });
   await expect(conditional).rejects.toMatchObject({ name: "ConditionalRequestConflict" });
   expect(await exists("contested")).toBe(false);
 });
@@ -105,7 +105,7 @@ test("late-write overwrites the write that follows its retry", async () => {
   await expect(write("state", "old")).rejects.toMatchObject(DISCONNECTED);
   expect(await exists("state")).toBe(false);
   await write("state", "old");
-  await write("unrelated", "");
+  await write("unrelated", "x");
   await write("state", "new");
   expect(await read("state")).toBe("old");
   await write("state", "newest");
@@ -132,7 +132,7 @@ test("a late write does not bring back a deleted object", async () => {
 test("a late write is authenticated", async () => {
   const fault = inject({ type: "late-write" });
   const stranger = connectSdk({ ...cluster, secretKey: "wrong" });
-  await expect(stranger.putObject({ Bucket, Key: "forged", Body: "" })).rejects.toThrow();
+  await expect(stranger.putObject({ Bucket, Key: "forged", Body: "x" })).rejects.toThrow();
   await fault.remove();
   expect(cluster.listRequests().at(-1)).toMatchObject({ key: "forged", status: 403 });
   expect(await exists("forged")).toBe(false);
@@ -140,8 +140,9 @@ test("a late write is authenticated", async () => {
 
 test("ordinal skips the earlier matching requests", async () => {
   inject({ type: "slow-down", operation: "PutObject", ordinal: 3 });
+  inject({ type: "slow-down", operation: "PutObject", ordinal: 4 });
   await s3.headBucket({ Bucket });
-  expect(await listFailedPuts(["a", "b", "c", "d"])).toEqual(["c"]);
+  expect(await listFailedPuts(["a", "b", "c", "d", "e"])).toEqual(["c", "d"]);
 });
 
 test("selects requests by operation, bucket and key", async () => {

@@ -1,6 +1,10 @@
 import type { S3 } from "@aws-sdk/client-s3";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { type Cluster, startCluster } from "../../../agent/testing/index.ts";
+import { LocalDaemons } from "../../../agent/testing/local-daemons.ts";
+import { eraseAccount } from "../../../agent/testing/reset.ts";
+import { createMemoryStorage } from "../../../agent/testing/storage.ts";
+import { measureGarbage } from "../../../gateway/store/collector.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { connectSdk } from "./sdk-client.ts";
 
@@ -101,4 +105,19 @@ test("resets a new directory, but refuses one that already held a cluster", asyn
   onTestFinished(second.stop);
   await expect(second.reset()).rejects.toMatchObject({ code: "CONFIG_INVALID" });
   expect((await connectSdk(second).listObjectsV2({ Bucket })).KeyCount).toBe(1);
+});
+
+test("frees the data without waiting for the grace period", async () => {
+  const daemons = new LocalDaemons(await createMemoryStorage({ osds: 1 }));
+  onTestFinished(() => daemons.stop());
+  const started = await daemons.start("us-east-1");
+  const { address, user, collector } = started;
+  const keys = { accessKey: user.accessKey, secretKey: user.secretKey.reveal() };
+  const client = connectSdk({ endpoint: `http://${address}`, region: "us-east-1", ...keys });
+  await client.createBucket({ Bucket });
+  for (const fill of [1, 2])
+    await client.putObject({ ...OBJECT, Body: Buffer.alloc(1 << 20, fill) });
+  expect(await measureGarbage(collector)).toBeGreaterThan(0);
+  await eraseAccount(started, user.user.id);
+  expect(await measureGarbage(collector)).toBe(0);
 });

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { buildEnvironment } from "../../../../agent/testing/explore/child.ts";
+import { buildEnvironment } from "../../../../agent/testing/child.ts";
 import { explore, type Run } from "../../../../agent/testing/explore/explore.ts";
 import { planTrials, type Trial } from "../../../../agent/testing/explore/trials.ts";
 import type { LoggedRequest } from "../../../../agent/testing/fault-types.ts";
-import { MAX_LOGGED_REQUESTS, RequestLog } from "../../../../agent/testing/request-log.ts";
+import { RequestLog } from "../../../../agent/testing/request-log.ts";
 
 const PUT = { operation: "PutObject", method: "PUT", bucket: "b", key: "k", isConditional: false };
 const GET = { ...PUT, operation: "GetObject", method: "GET" };
@@ -15,9 +15,10 @@ function record(...requests: readonly Omit<LoggedRequest, "ordinal">[]): LoggedR
 }
 
 test("the log keeps the latest requests, with their ordinals", () => {
-  const requests = record(GET, ...Array.from({ length: MAX_LOGGED_REQUESTS + 1 }, () => PUT));
-  expect(requests).toHaveLength(MAX_LOGGED_REQUESTS);
-  expect(requests[0]).toMatchObject({ operation: "PutObject", ordinal: 2 });
+  const log = new RequestLog(2);
+  for (const request of [GET, PUT, PUT, PUT])
+    log.add({ ...request, status: 200, fault: undefined });
+  expect(log.list().map(({ ordinal }) => ordinal)).toEqual([2, 3]);
 });
 
 test("tries conditional writes first, and a read before the middle of many uploads", () => {

@@ -4,7 +4,7 @@ import { addAbortListener, once } from "node:events";
 import { constants, devNull } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import { isatty } from "node:tty";
-import type { Cluster } from "../cluster-types.ts";
+import type { Cluster } from "./cluster-types.ts";
 
 /** The end of a command's output that is kept for the report. */
 const MAX_OUTPUT_LENGTH = 8 << 10;
@@ -13,6 +13,8 @@ const DRAIN_MS = 200;
 /** The statuses with which a shell reports a command that it cannot start. */
 const NOT_EXECUTABLE = 126;
 const NOT_FOUND = 127;
+
+export const STOP_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -26,7 +28,7 @@ export interface Exit {
 
 export interface ChildOptions {
   readonly env: Environment;
-  /** Its reason names the signal to pass on. */
+  /** Aborted by the first of the STOP_SIGNALS. */
   readonly signal: AbortSignal;
 }
 
@@ -69,10 +71,13 @@ export async function runAttached(
 ): Promise<Exit> {
   signal.throwIfAborted();
   const child = spawn(program, args, { env, stdio: "inherit" });
-  // A terminal sends Ctrl-C to the child too, and a second one would skip its cleanup.
-  const forward = () => (signal.reason === "SIGINT" && isatty(0)) || child.kill(signal.reason);
-  using _ = addAbortListener(signal, forward);
+  const forward = (name: NodeJS.Signals): void => {
+    // A terminal sends Ctrl-C to the child too, and a second one would skip its cleanup.
+    if (name !== "SIGINT" || !isatty(0)) child.kill(name);
+  };
+  for (const name of STOP_SIGNALS) process.on(name, forward);
   const status = await waitForExit(child, (text) => process.stderr.write(text));
+  for (const name of STOP_SIGNALS) process.off(name, forward);
   return { status, isTimedOut: false, output: "" };
 }
 
