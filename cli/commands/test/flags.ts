@@ -41,7 +41,7 @@ export function declareTest(program: Command) {
     .option(
       "--port <port>",
       `0 picks a free port (default: 0 with a command, otherwise ${S3_PORT})`,
-      integerParser(65_535),
+      (text) => (text === "0" ? 0 : integerParser(65_535)(text)),
     )
     .option("--explore", "rerun the command with one fault at a time, and report what breaks")
     .option("--budget <time>", "how long --explore starts new runs (default: 5m)", parseDuration)
