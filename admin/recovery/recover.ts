@@ -210,11 +210,7 @@ async function withMonitor<T>(
     const session = { keyring, ...REAL_MACHINE, sessionTimeoutMs: SESSION_TIMEOUT_MS };
     if (chroot !== "") {
       const root = openCoordinator({ ...session, coordinator: clientAddress });
-      const createChroot = async () => {
-        const existing = await root.exists(chroot);
-        if (!existing) await ensurePath(root, chroot);
-      };
-      await createChroot().finally(() => root.close());
+      await ensurePath(root, chroot).finally(() => root.close());
     }
     const client = openCoordinator({ ...session, coordinator: clientAddress + chroot });
     return await body({ machine: REAL_MACHINE, client, keyring }).finally(() => client.close());

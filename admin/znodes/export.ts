@@ -97,12 +97,16 @@ async function readZnode(options: ExportOptions, path: string): Promise<ReadResu
 
 /**
  * Handles a znode that may not be read: skips it if it is ephemeral or gone, and otherwise throws.
- * `exists` needs no permission.
+ * Only older servers, such as ZooKeeper 3.8.0, show the Stat of such a znode.
  */
 async function skipIfEphemeral(client: ZooKeeperClient, path: string): Promise<ReadResult> {
-  const stat = await client.exists(path);
-  if (stat === undefined) return { type: "missing" };
-  if (isEphemeral(stat)) return { type: "ephemeral" };
+  try {
+    const stat = await client.exists(path);
+    if (stat === undefined) return { type: "missing" };
+    if (isEphemeral(stat)) return { type: "ephemeral" };
+  } catch (error) {
+    if (!isZooKeeperError(error, "NOAUTH")) throw error;
+  }
   throw accessError(path, "its ACL denies READ permission");
 }
 

@@ -12,6 +12,7 @@
  * Until pass 4, anyone who has the file's password has full access to the znodes with a temporary
  * entry. That is how a repeated import regains access after an interruption.
  */
+
 import { assert } from "../../cluster/base/assert.ts";
 import { equalBytes, utf8Size } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
@@ -39,6 +40,7 @@ import {
 } from "../../cluster/zookeeper/protocol/records.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import { znodeExists } from "../../cluster/zookeeper/recipe/znode-exists.ts";
 import { isMasked } from "./export.ts";
 import type { ExportedZnode, ExportFile } from "./export-file.ts";
 import {
@@ -197,8 +199,7 @@ async function checkConflict(options: ImportOptions, znode: ExportedZnode): Prom
   // If the topmost znodes do not exist, their descendants do not either.
   const isTopmost = root === ROOT_PATH ? parentOf(path) === ROOT_PATH : path === root;
   if (!isTopmost) return;
-  const stat = await client.exists(path);
-  if (stat !== undefined) throw existsRefusal(path);
+  if (await znodeExists(client, path)) throw existsRefusal(path);
 }
 
 /** Like `readExisting`, but refuses the import if the znode is unreadable or ephemeral. */

@@ -4,6 +4,7 @@
  * The subtree is written like a znode import, with ordinary requests. Zxids and versions therefore
  * keep increasing, watches fire, and the monitors enforce their ACLs and quotas.
  */
+
 import { errorWithHint, type OperationError } from "../../cluster/base/operation-error.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { randomHex } from "../../cluster/runtime/machine.ts";
@@ -13,6 +14,7 @@ import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { JUTE_MAXBUFFER } from "../../cluster/zookeeper/protocol/packets.ts";
 import { childPath, parentOf, ROOT_PATH } from "../../cluster/zookeeper/protocol/path.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import { znodeExists } from "../../cluster/zookeeper/recipe/znode-exists.ts";
 import type { Tree } from "../../monitor/tree/state.ts";
 import {
   ACL,
@@ -143,10 +145,10 @@ async function listTarget({ client, to, isSystemPath }: SubtreeOptions): Promise
   return paths;
 }
 
-/** `exists` needs no permission, so this also finds a cluster that has another key. */
+/** Also finds a cluster that has another key. */
 async function isClusterRoot(client: ZooKeeperClient, path: string): Promise<boolean> {
   if (!path.endsWith(PATHS.root)) return false;
-  return (await client.exists(new Chroot(parentOf(path)).toServer(PATHS.mapEpoch))) !== undefined;
+  return await znodeExists(client, new Chroot(parentOf(path)).toServer(PATHS.mapEpoch));
 }
 
 /**

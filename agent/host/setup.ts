@@ -47,6 +47,7 @@ import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
+import { znodeExists } from "../../cluster/zookeeper/recipe/znode-exists.ts";
 import { findDiskOwner } from "../../osd/daemon/data-directory.ts";
 import { isDevicePath } from "../devices/block-device.ts";
 import {
@@ -265,10 +266,10 @@ async function readExternalTls({ coordinator, coordinatorTls }: FirstHostOptions
 }
 
 async function requireUnused(client: ZooKeeperClient, coordinator: string): Promise<void> {
-  if ((await client.exists("/")) === undefined) {
+  if (!(await znodeExists(client, "/"))) {
     throw usageError(`the path in ${coordinator} does not exist; create it with kelp znode create`);
   }
-  if ((await client.exists(PATHS.root)) === undefined) return;
+  if (!(await znodeExists(client, PATHS.root))) return;
   const hint = "Add this host with kelp join, or append another /path to --coordinator.";
   throw errorWithHint("REJECTED", `a cluster already exists at ${coordinator}`, hint);
 }

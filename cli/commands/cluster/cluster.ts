@@ -18,6 +18,7 @@ import { readEpochNode } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
+import { znodeExists } from "../../../cluster/zookeeper/recipe/znode-exists.ts";
 import { integerParser, parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -168,7 +169,7 @@ async function readOrCreateKey(
   // Look for an existing cluster with a throwaway key, so that a refusal leaves no key file.
   const keyring = new Keyring(randomBytes(CLUSTER_KEY_SIZE), await readTlsSettings());
   await withSession({ coordinator, keyring, waitMs }, async (client) => {
-    if ((await client.exists(PATHS.cluster)) !== undefined)
+    if (await znodeExists(client, PATHS.cluster))
       throw clusterExistsError({ coordinator, keyFile });
   });
   await createKeyFile(keyFile);

@@ -85,7 +85,7 @@ export function formatStat(stat: Stat): string[] {
 
 /** Formats one line of `ls --long`. */
 export function formatListingEntry(name: string, stat: Stat | undefined): string {
-  // The znode was deleted after it was listed.
+  // The znode is unreadable, or was deleted after it was listed.
   if (stat === undefined)
     return `${"-".padStart(9)} ${"-".padStart(8)}  ${" ".repeat(19)}  ${name}\n`;
   const kind = stat.ephemeralOwner === 0n ? "" : "  (ephemeral)";

@@ -10,7 +10,7 @@ import type { WatchEvent, ZooKeeperClient } from "../../../cluster/zookeeper/cli
 import type { ClientStatus } from "../../../cluster/zookeeper/client/status-feed.ts";
 import type { CreateMode, CreateOptions } from "../../../cluster/zookeeper/client/transaction.ts";
 import { formatAcl } from "../../../cluster/zookeeper/protocol/acl.ts";
-import { ZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
+import { isZooKeeperError, ZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import {
   childPath,
   parentOf,
@@ -19,6 +19,7 @@ import {
 } from "../../../cluster/zookeeper/protocol/path.ts";
 import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/records.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { znodeExists } from "../../../cluster/zookeeper/recipe/znode-exists.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { withFile } from "../../args/map-file.ts";
 import { parseSize } from "../../args/parsers.ts";
@@ -225,12 +226,22 @@ async function* formatListing(
   if (!json) yield LISTING_HEADER;
   for (let from = 0; from < names.length; from += STAT_WINDOW) {
     const window = names.slice(from, from + STAT_WINDOW);
-    const stats = await Promise.all(window.map((name) => client.exists(childPath(path, name))));
+    const stats = await Promise.all(window.map((name) => readStat(client, childPath(path, name))));
     for (const [index, name] of window.entries()) {
       const stat = stats[index];
-      if (!json) yield formatListingEntry(name, stat);
+      if (!json) yield formatListingEntry(name, stat === "unreadable" ? undefined : stat);
+      else if (stat === "unreadable") yield formatJsonLine({ name });
       else if (stat !== undefined) yield formatJsonLine({ name, ...statJson(stat) });
     }
+  }
+}
+
+async function readStat(client: ZooKeeperClient, path: string) {
+  try {
+    return await client.exists(path);
+  } catch (error) {
+    if (isZooKeeperError(error, "NOAUTH")) return "unreadable";
+    throw error;
   }
 }
 
@@ -291,7 +302,7 @@ async function create(path: string, text: string | undefined, flags: CreateFlags
   await withClient(flags, async (client) => {
     if (flags.parents) {
       await ensurePath(client, parentOf(path));
-      if (!flags.sequential && (await client.exists(path)) !== undefined) {
+      if (!flags.sequential && (await znodeExists(client, path))) {
         write(flags.json ? formatJsonLine({ path }) : `${path}\n`);
         return;
       }

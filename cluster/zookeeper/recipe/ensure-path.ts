@@ -5,6 +5,7 @@ import type { Acl } from "../protocol/acl.ts";
 import { isZooKeeperError } from "../protocol/errors.ts";
 import { parentOf, ROOT_PATH } from "../protocol/path.ts";
 import { ignoreError } from "./retry.ts";
+import { znodeExists } from "./znode-exists.ts";
 
 export async function ensurePath(
   client: ZooKeeperClient,
@@ -12,7 +13,7 @@ export async function ensurePath(
   acl?: readonly Acl[],
 ): Promise<void> {
   if (path === ROOT_PATH) return;
-  if ((await client.exists(path)) !== undefined) return;
+  if (await znodeExists(client, path)) return;
   const options = acl === undefined ? {} : { acl };
   try {
     await ignoreError("NODEEXISTS", client.create(path, undefined, options));

@@ -66,6 +66,30 @@ async function exportSample(): Promise<Record<string, string>> {
   return await describeTree(source.client, "/app");
 }
 
+describe("a znode that may not be read", () => {
+  const znode = (...args: string[]) => runInProcess(["znode", ...args, "--server", source.address]);
+  beforeEach(async () => {
+    await source.client.create("/app");
+    await source.client.create("/app/drop", null, { acl: parseAcl("world:anyone:c") });
+  });
+
+  test("is listed without its details", async () => {
+    const { out, exitCode } = await znode("ls", "/app", "--long", "--json");
+    expect([JSON.parse(out), exitCode]).toEqual([{ name: "drop" }, 0]);
+  });
+
+  test("is accepted as a parent by create --parents", async () => {
+    expect((await znode("create", "/app/drop/a/b", "--parents")).exitCode).toBe(0);
+    expect(await source.client.exists("/app/drop/a/b")).toBeDefined();
+  });
+
+  test("stops an export until it is excluded", async () => {
+    const { err, exitCode } = await exportTree("/app");
+    expect([err, exitCode]).toEqual([expect.stringContaining("--exclude"), 1]);
+    expect((await exportTree("/app", "--exclude", "/app/drop")).exitCode).toBe(0);
+  });
+});
+
 async function nextNumber(parent: string): Promise<number | undefined> {
   return sequenceOf((await target.client.create(`${parent}/item-`, null, SEQUENTIAL)).path);
 }

@@ -30,7 +30,7 @@ export async function createSampleTree(client: ZooKeeperClient, root: string): P
     create("/dated/backup-1700000000"),
     client.create(`${root}/container`, null, { mode: "CONTAINER" }),
     client.create(`${root}/session`, null, { mode: "EPHEMERAL" }),
-    client.create(`${root}/hidden`, null, { mode: "EPHEMERAL", acl: parseAcl("digest:bob:1:r") }),
+    client.create(`${root}/lock`, null, { mode: "EPHEMERAL", acl: parseAcl("world:anyone:r") }),
   ]);
   const createItem = () => client.create(`${root}/queue/item-`, null, SEQUENTIAL);
   await consumeNumbers(client, `${root}/queue`, LAST_ITEM);
