@@ -369,6 +369,7 @@ function updateLeadership(state: MonitorState): void {
   if (hasServingChanged) {
     state.isServing = shouldServe;
     runServer(state, { type: "servingChanged", isServing: shouldServe });
+    if (shouldServe) state.out.push({ type: "serving" });
   }
   if (hasServingChanged || (!shouldServe && state.nowMs >= state.statusLogDueAtMs)) {
     state.statusLogDueAtMs = state.nowMs + STATUS_LOG_INTERVAL_MS;

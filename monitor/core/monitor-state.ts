@@ -39,6 +39,8 @@ export type MonitorEffect =
       readonly message: SessionMessage;
       readonly payload?: Uint8Array;
     }
+  /** This member has started to serve clients. */
+  | { readonly type: "serving" }
   /** This member no longer leads, or has no peer to transfer leadership to. */
   | { readonly type: "resigned" };
 

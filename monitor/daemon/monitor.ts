@@ -91,6 +91,7 @@ export class Monitor {
   readonly #snapshotCalls = new Map<number, (ok: boolean) => void>();
   #lastSnapshotCallId = 0;
   #onResigned: (() => void) | undefined;
+  readonly #firstServed = Promise.withResolvers<void>();
   #isClosed = false;
 
   private constructor(options: MonitorOptions, state: MonitorState) {
@@ -175,6 +176,16 @@ export class Monitor {
     for (const generation of recovered.staleGenerations) monitor.#deleteSnapshot(generation);
     monitor.#loop.start();
     return monitor;
+  }
+
+  /**
+   * Resolves when a sole voter first serves clients. Any other member resolves at once, because it
+   * may need members that the caller has yet to start.
+   */
+  async waitUntilStarted(): Promise<void> {
+    const { self, membership } = this.state.replica.consensus;
+    const isAlone = membership.voters.length === 1 && membership.voters[0] === self;
+    if (isAlone) await this.#firstServed.promise;
   }
 
   /** The reason why this member is not serving clients, or undefined if it is. */
@@ -288,6 +299,9 @@ export class Monitor {
         this.#options.fail(new ClusterError(code, `${reason}; ${FATAL_REMEDIES[code]}`));
         return;
       }
+      case "serving":
+        this.#firstServed.resolve();
+        return;
       case "resigned":
         this.#onResigned?.();
         return;

@@ -113,7 +113,8 @@ async function run(version: string, options: Options, runDaemon: DaemonRunner): 
     const { clientAddress, secureAddress } = running;
     const secure = secureAddress === undefined ? [] : [`${secureAddress} (TLS)`];
     const addresses = clientAddress === secureAddress ? secure : [clientAddress, ...secure];
-    announce(`${name}: listening on ${addresses.join(", ")}${http}${page}\n`);
+    const readyLine = `${name}: listening on ${addresses.join(", ")}${http}${page}\n`;
+    void running.monitor.waitUntilStarted().then(() => announce(readyLine));
     runController(
       config,
       { ...foreground, name, sessionTimeoutMs: sessionTimeout },

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { Ensemble, type Member, servingDeadlineMs } from "../../harness/cluster/ensemble.ts";
+import { serverMode } from "../../harness/cluster/four-letter-word.ts";
 import { flipBit, largestFile } from "../../harness/corrupt-file.ts";
 import { expectStartFailure } from "./start-failure.ts";
 
@@ -48,6 +49,18 @@ describe("a standalone monitor", () => {
     expect(await member.untilServing(deadlineMs)).toBe("standalone");
     await member.untilLogged(/starting mon\.0 \(standalone\)/);
     await member.untilLogged("serving clients");
+  });
+
+  test("reports that it is listening only once it serves", async () => {
+    const member = await createStandalone();
+    for (const _ of ["new store", "existing store"]) {
+      member.start();
+      const { daemon } = member;
+      const isListening = () => daemon.stdout.includes("listening on");
+      await daemon.until("the monitor is listening", isListening, { intervalMs: 1 });
+      expect(await serverMode(member.port)).toBe("standalone");
+      await member.kill();
+    }
   });
 
   test.each(["SIGTERM", "SIGKILL"] as const)(
