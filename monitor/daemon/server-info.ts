@@ -11,7 +11,7 @@ import { lastCheckpointAtMs } from "../replica/replica.ts";
 import type { LeaderInfo, ServerInfo } from "../zookeeper/four-letter-commands.ts";
 
 /** The ZooKeeper version whose behaviour Kelp implements. Some clients parse it. */
-const ZOOKEEPER_VERSION = "3.8.0";
+const ZOOKEEPER_VERSION = "3.9.7";
 /** Cache lifetime of the disk usage and open file count, which cost system calls. */
 const SAMPLE_INTERVAL_MS = 10_000;
 

@@ -26,7 +26,7 @@ import {
   OPCODES,
   type Stat,
 } from "../../cluster/zookeeper/protocol/records.ts";
-import { findAccessible, findZnode, mayAccess } from "./access.ts";
+import { findAccessible, mayAccess } from "./access.ts";
 import { withoutHashes } from "./acl.ts";
 import type { Identity } from "./batch.ts";
 import { iterationOrder, javaHash } from "./java-order.ts";
@@ -103,7 +103,7 @@ export function read(tree: Tree, request: ReadRequest): ReadOutcome {
 function dispatch(tree: Tree, request: ReadRequest, input: Reader): ReadOutcome {
   switch (request.op) {
     case OPCODES.exists:
-      return exists(tree, existsRequest.decode(input));
+      return exists(tree, request, existsRequest.decode(input));
     case OPCODES.getData:
       return getData(tree, request, getDataRequest.decode(input));
     case OPCODES.getACL:
@@ -125,14 +125,14 @@ function dispatch(tree: Tree, request: ReadRequest, input: Reader): ReadOutcome 
 
 type PathAndWatch = TypeOf<typeof existsRequest>;
 
-/** The only read without an ACL check. */
-function exists(tree: Tree, { path, watch }: PathAndWatch): ReadOutcome {
+function exists(tree: Tree, request: ReadRequest, { path, watch }: PathAndWatch): ReadOutcome {
   if (path.includes("\0")) return { error: ERRORS.BADARGUMENTS };
-  const id = findZnode(tree, path);
-  if (id === undefined) {
+  const found = findAccessible(tree, path, request.identities, PERMS.READ);
+  if (found.error === ERRORS.NONODE) {
     return { error: ERRORS.NONODE, watch: watch ? { kind: "exist", path } : undefined };
   }
-  const response = tree.replies.stat(tree, id);
+  if (found.error !== ERRORS.OK) return found;
+  const response = tree.replies.stat(tree, found.id);
   return { error: ERRORS.OK, response, watch: watch ? { kind: "data", path } : undefined };
 }
 

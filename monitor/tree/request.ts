@@ -79,7 +79,7 @@ function dispatch(tree: Tree, context: WriteContext, op: number, input: Reader):
     case OPCODES.setACL:
       return withStat(tree, applySetAcl(tree, context, setACLRequest.decode(input)));
     case OPCODES.check:
-      // ZooKeeper 3.8 fails to encode the reply to a successful check outside a multi, and never
+      // ZooKeeper fails to encode the reply to a successful check outside a multi, and never
       // responds. Kelp does respond.
       return { error: applyCheck(tree, context, checkVersionRequest.decode(input)).error };
     case OPCODES.multi:
@@ -151,7 +151,6 @@ function applyMulti(
     if (typeof result === "number") {
       rollBackMulti(tree);
       context.triggers.length = triggerCount;
-      if (result === ERRORS.MARSHALLINGERROR) return undefined;
       return failedResults(ops.length, results.length, result);
     }
     results.push(result);
@@ -187,26 +186,23 @@ function prepareMultiOp(op: MultiOp): MultiOpRunner | undefined {
 
 type CreateOp = Extract<MultiOp, { readonly flags: number }>;
 
-/**
- * Inside a multi, the flags decide the kind of znode, not the opcode. Only container and TTL
- * creates return a Stat; create2 does not.
- */
-function prepareCreateOp(op: CreateOp): MultiOpRunner {
+/** Inside a multi, the flags decide the kind of znode, not the opcode. */
+function prepareCreateOp(op: CreateOp): MultiOpRunner | undefined {
   const mode = createMode(op.flags);
   const hasTtl = mode?.hasTtl === true;
-  // ZooKeeper detects this only on reaching the operation, so an earlier failure takes precedence.
-  if (hasTtl && op.type !== "createTTL") return () => ERRORS.MARSHALLINGERROR;
+  if (op.type !== "createTTL" && (mode === undefined || hasTtl)) return undefined;
   const kind = hasTtl ? "ttl" : mode?.isContainer === true ? "container" : "ordinary";
   const ttl = hasTtl && op.type === "createTTL" ? op.ttl : NO_TTL;
+  const returnsStat = kind !== "ordinary" || op.type === "create2";
   const { path, data, acl, flags } = op;
   const command: CreateCommand = { path, data, acl, flags, ttl, kind };
   return (tree, context) => {
     const created = applyCreate(tree, context, command);
     if (created.error !== ERRORS.OK) return created.error;
     const createdPath = tree.znodes.pathOf(created.id);
-    return kind === "ordinary"
-      ? { type: "create", path: createdPath }
-      : { type: "create2", path: createdPath, stat: statOf(tree, created.id) };
+    return returnsStat
+      ? { type: "create2", path: createdPath, stat: statOf(tree, created.id) }
+      : { type: "create", path: createdPath };
   };
 }
 

@@ -53,10 +53,10 @@ export function onEntryApplied(
 function fireWatches(state: ServerState, { triggers }: Outcome): void {
   if (triggers.length === 0 || state.watches.size === 0) return;
   for (const trigger of triggers) {
-    const { type, path } = trigger;
+    const { type, path, zxid } = trigger;
     const watchers = state.watches.trigger(type, path);
     if (watchers.size === 0) continue;
-    const packet = encodeEvent(type, path);
+    const packet = encodeEvent(type, path, zxid);
     for (const id of watchers) {
       const client = state.clients.get(id);
       if (client === undefined || !canRead(state, client, trigger)) continue;

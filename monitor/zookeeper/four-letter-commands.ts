@@ -23,7 +23,7 @@ import type { SessionDeadline } from "./session-tracker.ts";
 
 /** Information that the commands need from outside the server core. */
 export interface ServerInfo {
-  /** Starts with the emulated ZooKeeper version: "3.8.0-kelp-0.1.0, built on ...". */
+  /** Starts with the emulated ZooKeeper version: "3.9.7-kelp-0.4.0, built on ...". */
   readonly version: string;
   readonly mode: "leader" | "follower" | "observer" | "standalone";
   /** The current Unix time. */
@@ -437,7 +437,7 @@ function dumpEphemerals(text: CommandOutput, { tree }: ServerState): void {
   }
 }
 
-/** Like ZooKeeper, the wch commands report only data watches. */
+/** Like ZooKeeper, the wch commands report the data table, so they omit one-shot child watches. */
 function summarizeWatches(text: CommandOutput, { watches }: ServerState): void {
   const { connectionCount, pathCount, size } = watches.data;
   text.line(`${connectionCount} connections watching ${pathCount} paths`);

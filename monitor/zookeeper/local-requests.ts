@@ -1,11 +1,12 @@
 /**
  * Requests that a server handles without the log: reads, and per-connection operations such as
- * watch management. Errors and responses match Apache ZooKeeper 3.8. A malformed body gets
+ * watch management. Errors and responses match Apache ZooKeeper 3.9. A malformed body gets
  * MARSHALLINGERROR, and the connection stays open.
  */
 import { encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
+import { PERMS } from "../../cluster/zookeeper/protocol/acl.ts";
 import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
 import {
   ADD_WATCH_MODES,
@@ -22,7 +23,7 @@ import {
   whoAmIResponse,
   XIDS,
 } from "../../cluster/zookeeper/protocol/records.ts";
-import { findZnode } from "../tree/access.ts";
+import { findAccessible, findZnode } from "../tree/access.ts";
 import type { Identity, TriggerType } from "../tree/batch.ts";
 import { type ReadOutcome, type ReadRequest, read } from "../tree/read.ts";
 import { MZXID, PZXID } from "../tree/znode.ts";
@@ -35,6 +36,9 @@ import { parseWatcherType, type WatchKind } from "./watch-table.ts";
 
 type LocalRequest = Omit<ReadRequest, "session">;
 type LocalResponse = Pick<ReadOutcome, "error" | "response">;
+
+/** The zxid of an event that is sent for a restored watch. */
+const NO_ZXID = -1;
 
 const OK: LocalResponse = { error: ERRORS.OK };
 const MALFORMED: LocalResponse = { error: ERRORS.MARSHALLINGERROR };
@@ -105,7 +109,7 @@ function executeConnectionOp(
       const { path, type } = checkWatchesRequest.decode(input);
       const code = parseWatcherType(type);
       if (code === undefined) return MALFORMED;
-      return state.watches.contains(code, path) ? OK : NO_WATCHER;
+      return state.watches.contains(code, client.id, path) ? OK : NO_WATCHER;
     }
     case OPCODES.sync:
       return { error: ERRORS.OK, response: encode(syncResponse, syncRequest.decode(input)) };
@@ -137,7 +141,7 @@ function whoAmI(identities: readonly Identity[]): LocalResponse {
 // setWatches and setWatches2. A reconnecting client lists its watches and the last zxid it saw.
 // Watches on znodes that have changed since then fire immediately, in request order and before the
 // reply, and the rest are registered. No change can be missed in between, because the tree does not
-// change within a step.
+// change within a step. A watch on a znode that the client may not read fires without an event.
 
 /** Returns false, and closes the connection, if the watch limit prevents restoring all watches. */
 function replayWatches(state: ServerState, client: Client, request: SetWatches2): boolean {
@@ -145,8 +149,12 @@ function replayWatches(state: ServerState, client: Client, request: SetWatches2)
   const { relativeZxid } = request;
   let isComplete = true;
   const restoreWatch = (kind: WatchKind, path: string, event: TriggerType | undefined): void => {
-    if (event !== undefined) writeEvent(state, client, encodeEvent(event, path));
-    else if (!watches.add(kind, client.id, path)) isComplete = false;
+    if (event === undefined) {
+      if (!watches.add(kind, client.id, path)) isComplete = false;
+      return;
+    }
+    const { error } = findAccessible(tree, path, client.identities, PERMS.READ);
+    if (error !== ERRORS.NOAUTH) writeEvent(state, client, encodeEvent(event, path, NO_ZXID));
   };
   for (const path of request.dataWatches) {
     const id = findZnode(tree, path);

@@ -57,9 +57,9 @@ export function writeReply(state: ServerState, client: Client, reply: Reply): vo
 }
 
 /** Encodes a watch event packet, which is identical for all recipients. */
-export function encodeEvent(type: TriggerType, path: string): Uint8Array {
+export function encodeEvent(type: TriggerType, path: string, zxid: number): Uint8Array {
   const event = { type: EVENT_TYPES[type], state: KEEPER_STATES.SyncConnected, path };
-  const header = { xid: XIDS.notification, zxid: -1, err: 0 };
+  const header = { xid: XIDS.notification, zxid, err: 0 };
   const packet = encode(eventPacket, { size: 0, header, event });
   new DataView(packet.buffer, packet.byteOffset).setInt32(
     0,

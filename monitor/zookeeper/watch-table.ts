@@ -3,8 +3,9 @@
  * notify once.
  *
  * As in ZooKeeper, there is a data table, which includes watches on missing znodes, and a child
- * table. A persistent watch is in both, and a deletion triggers both. Watch memory is limited per
- * connection, per principal and in total; at the limit, new watches are rejected.
+ * table. A persistent watch is in both, a recursive watch is in the data table, and a deletion
+ * triggers both. Watch memory is limited per connection, per principal and in total; at the limit,
+ * new watches are rejected.
  */
 import { CLUSTER, Ledger } from "../../cluster/net/ledger.ts";
 import { WATCHER_TYPES, type WatcherType } from "../../cluster/zookeeper/protocol/records.ts";
@@ -19,6 +20,24 @@ const PRINCIPAL_SHARE = 0.8;
 export type WatcherCode = (typeof WATCHER_TYPES)[WatcherType];
 
 export type WatchKind = "data" | "child";
+
+/** Bit flags. A connection can have a watch of each mode on one path. */
+export const WATCH_MODES = { standard: 1, persistent: 2, recursive: 4 } as const;
+const ALL_MODES = WATCH_MODES.standard | WATCH_MODES.persistent | WATCH_MODES.recursive;
+
+interface WatchSelector {
+  readonly kinds: readonly WatchKind[];
+  readonly modes: number;
+}
+
+/** The watches that each watcher type names. */
+const SELECTORS: Readonly<Record<WatcherCode, WatchSelector>> = {
+  [WATCHER_TYPES.children]: { kinds: ["child"], modes: WATCH_MODES.standard },
+  [WATCHER_TYPES.data]: { kinds: ["data"], modes: WATCH_MODES.standard },
+  [WATCHER_TYPES.any]: { kinds: ["data", "child"], modes: ALL_MODES },
+  [WATCHER_TYPES.persistent]: { kinds: ["data", "child"], modes: WATCH_MODES.persistent },
+  [WATCHER_TYPES.persistentRecursive]: { kinds: ["data"], modes: WATCH_MODES.recursive },
+};
 
 export interface WatchLimits {
   readonly maxBytesPerConnection: number;
@@ -46,33 +65,29 @@ export class WatchTable {
 
   /** Returns false, and changes nothing, if a watch limit is reached. */
   add(kind: WatchKind, connection: number, path: string): boolean {
-    return this.#add(this[kind], { connection, path, mode: WATCH_MODES.standard });
+    const type = kind === "data" ? WATCHER_TYPES.data : WATCHER_TYPES.children;
+    return this.#add(SELECTORS[type], connection, path);
   }
 
-  /** Adds a persistent watch to both tables. */
+  /** Returns false, and changes nothing, if a watch limit is reached. */
   addPersistent(connection: number, path: string, isRecursive: boolean): boolean {
-    const mode = isRecursive ? WATCH_MODES.recursive : WATCH_MODES.persistent;
-    if (!this.#hasCapacity(connection, 2 * watchCost(path))) return false;
-    this.#add(this.data, { connection, path, mode });
-    this.#add(this.child, { connection, path, mode });
-    return true;
+    const type = isRecursive ? WATCHER_TYPES.persistentRecursive : WATCHER_TYPES.persistent;
+    return this.#add(SELECTORS[type], connection, path);
   }
 
   /** Returns false if there was no such watch. */
   remove(type: WatcherCode, connection: number, path: string): boolean {
-    const child = type !== WATCHER_TYPES.data && this.#remove(this.child, connection, path);
-    const data = type !== WATCHER_TYPES.children && this.#remove(this.data, connection, path);
-    return child || data;
+    if (!this.contains(type, connection, path)) return false;
+    const { kinds, modes } = SELECTORS[type];
+    for (const kind of kinds) {
+      if (this[kind].remove(connection, path, modes)) this.#charge(connection, -watchCost(path));
+    }
+    return true;
   }
 
-  /**
-   * Whether any connection watches the path. ZooKeeper 3.8 does not check that it is the caller.
-   */
-  contains(type: WatcherCode, path: string): boolean {
-    return (
-      (type !== WATCHER_TYPES.data && this.child.has(path)) ||
-      (type !== WATCHER_TYPES.children && this.data.has(path))
-    );
+  contains(type: WatcherCode, connection: number, path: string): boolean {
+    const { kinds, modes } = SELECTORS[type];
+    return kinds.some((kind) => (this[kind].modesOf(connection, path) & modes) !== 0);
   }
 
   removeConnection(connection: number): void {
@@ -88,36 +103,24 @@ export class WatchTable {
   trigger(type: TriggerType, path: string): ReadonlySet<number> {
     const fired = this.#fired;
     fired.clear();
-    if (type === "nodeChildrenChanged") {
-      this.#trigger(this.child, path, true);
-      return fired;
-    }
-    this.#trigger(this.data, path, false);
-    if (type === "nodeDeleted") this.#trigger(this.child, path, false);
+    if (type !== "nodeChildrenChanged") this.#trigger(this.data, path);
+    if (type === "nodeChildrenChanged" || type === "nodeDeleted") this.#trigger(this.child, path);
     return fired;
   }
 
-  #trigger(index: WatchIndex, path: string, isChildrenChanged: boolean): void {
+  #trigger(index: WatchIndex, path: string): void {
     const removed = this.#removed;
-    index.trigger(path, isChildrenChanged, { fired: this.#fired, removed });
+    index.trigger(path, { fired: this.#fired, removed });
     for (const connection of removed) this.#charge(connection, -watchCost(path));
     removed.length = 0;
   }
 
-  #add(
-    index: WatchIndex,
-    watch: { readonly connection: number; readonly path: string; readonly mode: WatchMode },
-  ): boolean {
-    const { connection, path, mode } = watch;
+  #add({ kinds, modes }: WatchSelector, connection: number, path: string): boolean {
     const cost = watchCost(path);
-    if (!this.#hasCapacity(connection, cost)) return false;
-    if (index.add(connection, path, mode)) this.#charge(connection, cost);
-    return true;
-  }
-
-  #remove(index: WatchIndex, connection: number, path: string): boolean {
-    if (!index.remove(connection, path)) return false;
-    this.#charge(connection, -watchCost(path));
+    if (!this.#hasCapacity(connection, kinds.length * cost)) return false;
+    for (const kind of kinds) {
+      if (this[kind].add(connection, path, modes)) this.#charge(connection, cost);
+    }
     return true;
   }
 
@@ -147,25 +150,21 @@ function watchCost(path: string): number {
 }
 
 export function parseWatcherType(type: number): WatcherCode | undefined {
-  const validTypes: readonly number[] = Object.values(WATCHER_TYPES);
-  return validTypes.includes(type) ? (type as WatcherCode) : undefined;
+  return type in SELECTORS ? (type as WatcherCode) : undefined;
 }
 
-// WatchIndex is one of the two tables, and behaves like ZooKeeper's WatchManager. A connection has
-// one watch per path, and the last call sets its mode, so a read with a watch turns a persistent
-// watch into a one-shot watch.
+// WatchIndex is one of the two tables, and behaves like ZooKeeper's WatchManager. It has one entry
+// per connection and path, with the modes of that connection's watches. Entries are what ZooKeeper
+// counts and lists, and what is charged for memory.
 //
 // Most paths have one watcher and many connections have one watch. To save memory, a collection is
 // allocated only for the second element.
 
-export const WATCH_MODES = { standard: 0, persistent: 1, recursive: 2 } as const;
-export type WatchMode = (typeof WATCH_MODES)[keyof typeof WATCH_MODES];
-
-/** One watcher packed as `connection * MODE_RADIX + mode`, or a map from connection to mode. */
-type Watchers = number | Map<number, WatchMode>;
+/** One watcher packed as `connection * MODES_RADIX + modes`, or a map from connection to modes. */
+type Watchers = number | Map<number, number>;
 type Paths = string | Set<string>;
 
-const MODE_RADIX = 4;
+const MODES_RADIX = ALL_MODES + 1;
 
 export class WatchIndex {
   readonly #byPath = new Map<string, Watchers>();
@@ -177,7 +176,7 @@ export class WatchIndex {
    */
   #recursiveCount = 0;
 
-  /** Number of watches. */
+  /** Number of entries. */
   get size(): number {
     return this.#size;
   }
@@ -190,12 +189,19 @@ export class WatchIndex {
     return this.#byConnection.size;
   }
 
-  /** Returns true if the connection did not already watch the path. */
-  add(connection: number, path: string, mode: WatchMode): boolean {
-    const previousMode = this.#setMode(connection, path, mode);
-    if (mode === WATCH_MODES.recursive) this.#recursiveCount += 1;
-    if (previousMode === WATCH_MODES.recursive) this.#recursiveCount -= 1;
-    if (previousMode !== undefined) return false;
+  /** Returns 0 if the connection does not watch the path. */
+  modesOf(connection: number, path: string): number {
+    const watchers = this.#byPath.get(path);
+    if (typeof watchers !== "number") return watchers?.get(connection) ?? 0;
+    return Math.floor(watchers / MODES_RADIX) === connection ? watchers % MODES_RADIX : 0;
+  }
+
+  /** Returns true if it created an entry. */
+  add(connection: number, path: string, modes: number): boolean {
+    const previous = this.modesOf(connection, path);
+    if ((modes & ~previous & WATCH_MODES.recursive) !== 0) this.#recursiveCount += 1;
+    this.#setModes(connection, path, previous | modes);
+    if (previous !== 0) return false;
     this.#size += 1;
     const paths = this.#byConnection.get(connection);
     if (paths === undefined) this.#byConnection.set(connection, path);
@@ -204,49 +210,42 @@ export class WatchIndex {
     return true;
   }
 
-  /** Returns false if there was no such watch. */
-  remove(connection: number, path: string): boolean {
-    if (!this.#removeWatcher(connection, path)) return false;
-    const paths = this.#byConnection.get(connection);
-    if (typeof paths === "object") {
-      paths.delete(path);
-      if (paths.size > 0) return true;
+  /** Returns true if it deleted an entry, because no other mode was left. */
+  remove(connection: number, path: string, modes: number): boolean {
+    const previous = this.modesOf(connection, path);
+    if ((previous & modes) === 0) return false;
+    if ((previous & modes & WATCH_MODES.recursive) !== 0) this.#recursiveCount -= 1;
+    const remaining = previous & ~modes;
+    if (remaining !== 0) {
+      this.#setModes(connection, path, remaining);
+      return false;
     }
-    this.#byConnection.delete(connection);
+    this.#size -= 1;
+    removeElement(this.#byPath, path, connection);
+    removeElement(this.#byConnection, connection, path);
     return true;
   }
 
   removeConnection(connection: number): void {
-    for (const path of this.pathsOf(connection)) this.#removeWatcher(connection, path);
-    this.#byConnection.delete(connection);
-  }
-
-  /** Whether any connection watches the path. */
-  has(path: string): boolean {
-    return this.#byPath.has(path);
+    for (const path of this.pathsOf(connection)) this.remove(connection, path, ALL_MODES);
   }
 
   /**
-   * Adds the connections to notify to `fired`. Removes one-shot watches and adds their connections
-   * to `removed`. Recursive watches ignore child-list changes, because they fire for the child
-   * itself.
+   * Adds the connections to notify to `fired`, and removes their one-shot watches. Adds those whose
+   * entry was deleted to `removed`.
    */
   trigger(
     path: string,
-    isChildrenChanged: boolean,
     { fired, removed }: { readonly fired: Set<number>; readonly removed: number[] },
   ): void {
     const watchers = this.#byPath.get(path);
     if (watchers !== undefined) {
-      for (const [connection, mode] of watcherEntries(watchers)) {
-        if (mode === WATCH_MODES.recursive && isChildrenChanged) continue;
+      for (const [connection] of watcherEntries(watchers)) {
         fired.add(connection);
-        if (mode !== WATCH_MODES.standard) continue;
-        this.remove(connection, path);
-        removed.push(connection);
+        if (this.remove(connection, path, WATCH_MODES.standard)) removed.push(connection);
       }
     }
-    if (this.#recursiveCount === 0 || isChildrenChanged) return;
+    if (this.#recursiveCount === 0) return;
     for (let at = path; at.length > 1;) {
       const end = at.lastIndexOf("/");
       if (end < 0) return;
@@ -278,59 +277,32 @@ export class WatchIndex {
   #collectRecursive(path: string, fired: Set<number>): void {
     const watchers = this.#byPath.get(path);
     if (watchers === undefined) return;
-    for (const [connection, mode] of watcherEntries(watchers)) {
-      if (mode === WATCH_MODES.recursive) fired.add(connection);
+    for (const [connection, modes] of watcherEntries(watchers)) {
+      if ((modes & WATCH_MODES.recursive) !== 0) fired.add(connection);
     }
   }
 
-  /** Returns the previous mode, or undefined for a new watch. */
-  #setMode(connection: number, path: string, mode: WatchMode): WatchMode | undefined {
+  #setModes(connection: number, path: string, modes: number): void {
     const watchers = this.#byPath.get(path);
-    const packed = connection * MODE_RADIX + mode;
-    if (watchers === undefined) {
-      this.#byPath.set(path, packed);
-      return undefined;
-    }
-    if (typeof watchers === "object") {
-      const previousMode = watchers.get(connection);
-      watchers.set(connection, mode);
-      return previousMode;
-    }
-    const previousMode = (watchers % MODE_RADIX) as WatchMode;
-    const other = (watchers - previousMode) / MODE_RADIX;
-    if (other === connection) {
-      this.#byPath.set(path, packed);
-      return previousMode;
-    }
-    const both: [number, WatchMode][] = [
-      [other, previousMode],
-      [connection, mode],
-    ];
-    this.#byPath.set(path, new Map(both));
-    return undefined;
-  }
-
-  #removeWatcher(connection: number, path: string): boolean {
-    const watchers = this.#byPath.get(path);
-    let mode: number | undefined;
-    if (typeof watchers === "number") {
-      if (Math.floor(watchers / MODE_RADIX) !== connection) return false;
-      mode = watchers % MODE_RADIX;
-      this.#byPath.delete(path);
-    } else {
-      mode = watchers?.get(connection);
-      if (watchers === undefined || mode === undefined) return false;
-      watchers.delete(connection);
-      if (watchers.size === 0) this.#byPath.delete(path);
-    }
-    this.#size -= 1;
-    if (mode === WATCH_MODES.recursive) this.#recursiveCount -= 1;
-    return true;
+    if (typeof watchers === "object") watchers.set(connection, modes);
+    else if (watchers === undefined || Math.floor(watchers / MODES_RADIX) === connection)
+      this.#byPath.set(path, connection * MODES_RADIX + modes);
+    else this.#byPath.set(path, new Map(watcherEntries(watchers)).set(connection, modes));
   }
 }
 
-function watcherEntries(watchers: Watchers): Iterable<[number, WatchMode]> {
+/** `element` must be present under `key`, either alone or in a collection. */
+function removeElement<Key, Element>(
+  map: Map<Key, string | number | Set<Element> | Map<Element, number>>,
+  key: Key,
+  element: Element,
+): void {
+  const elements = map.get(key);
+  if (typeof elements === "object") elements.delete(element);
+  if (typeof elements !== "object" || elements.size === 0) map.delete(key);
+}
+
+function watcherEntries(watchers: Watchers): Iterable<[connection: number, modes: number]> {
   if (typeof watchers === "object") return watchers;
-  const mode = (watchers % MODE_RADIX) as WatchMode;
-  return [[(watchers - mode) / MODE_RADIX, mode]];
+  return [[Math.floor(watchers / MODES_RADIX), watchers % MODES_RADIX]];
 }

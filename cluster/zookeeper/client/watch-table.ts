@@ -38,6 +38,8 @@ const REMOVED_BY: Readonly<Record<WatcherType, readonly WatchKind[]>> = {
   data: ["data", "exist"],
   children: ["child"],
   any: ["data", "exist", "child", "persistent", "recursive"],
+  persistent: ["persistent"],
+  persistentRecursive: ["recursive"],
 };
 
 const REMOVAL_EVENTS: Readonly<Record<WatchKind, EventType>> = {

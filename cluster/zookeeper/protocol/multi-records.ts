@@ -58,8 +58,8 @@ const requests = {
 export type MultiOp = VariantOf<typeof requests>;
 
 /**
- * Apache ZooKeeper 3.8 returns a create result for create2, and a create2 result for
- * createContainer and createTTL.
+ * createContainer and createTTL get a create2 result. Apache ZooKeeper 3.8 and the monitors of Kelp
+ * 0.3 return a create result for create2.
  */
 const results = {
   create: { id: OPCODES.create, body: createResponse },

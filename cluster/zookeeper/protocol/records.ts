@@ -253,11 +253,13 @@ export const ADD_WATCH_MODES = {
 } as const;
 export type AddWatchMode = keyof typeof ADD_WATCH_MODES;
 
-/** The `type` of removeWatches and checkWatches. Only `any` matches persistent watches. */
+/** The `type` of removeWatches and checkWatches. ZooKeeper 3.9 added the last two. */
 export const WATCHER_TYPES = {
   children: 1,
   data: 2,
   any: 3,
+  persistent: 4,
+  persistentRecursive: 5,
 } as const;
 export type WatcherType = keyof typeof WATCHER_TYPES;
 

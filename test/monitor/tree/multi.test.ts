@@ -1,4 +1,4 @@
-/** Expected results are those of Apache ZooKeeper 3.8.0. */
+/** Expected results are those of Apache ZooKeeper 3.9, except for createContainer without its flags. */
 import { describe, expect, test } from "vitest";
 import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import { computeDigest } from "../../../monitor/tree/tree.ts";
@@ -71,7 +71,8 @@ test("an empty multi succeeds", () => {
 
 describe("creates inside a multi", () => {
   test.each([
-    ["create2 returns no Stat", { ...create("/x"), type: "create2" }, "create", "plain"],
+    ["create2 returns a Stat", { ...create("/x"), type: "create2" }, "create2", "plain"],
+    ["create returns no Stat", create("/x"), "create", "plain"],
     ["the flags select a container", create("/x", 4), "create2", "container"],
     [
       "createContainer without the flags",
@@ -114,15 +115,11 @@ describe("a malformed multi", () => {
     ["a read", [read]],
     ["a read among writes", [create("/b"), read]],
     ["a TTL flag without a TTL", [create("/b"), create("/c", 5)]],
+    ["an invalid flag after a failure", [check("/none"), create("/c", 7)]],
   ])("%s", (_, ops) => {
     const { fixture, client, multi } = populated({ extendedTypes: true });
     expect(multi(...ops).error).toBe("MARSHALLINGERROR");
     expect(fixture.read(client, "exists", { path: "/b", watch: false }).errorName).toBe("NONODE");
-  });
-
-  test("is not detected after an earlier failure", () => {
-    const { multi } = populated({ extendedTypes: true });
-    expect(multi(check("/none"), create("/c", 5)).error).toBe("OK");
   });
 });
 

@@ -1,4 +1,4 @@
-/** Expected results are those of Apache ZooKeeper 3.8.0. */
+/** Expected results are those of Apache ZooKeeper 3.9. */
 
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -51,7 +51,7 @@ describe("errors", () => {
   });
 
   test.each([
-    ["exists", "OK"],
+    ["exists", "NOAUTH"],
     ["getData", "NOAUTH"],
     ["getChildren", "NOAUTH"],
     ["getChildren2", "NOAUTH"],
@@ -85,7 +85,7 @@ describe("watches", () => {
   test.each([
     ["exists", "/a", "data"],
     ["exists", "/none", "exist"],
-    ["exists", "/bob", "data"],
+    ["exists", "/bob", undefined],
     ["getData", "/a", "data"],
     ["getData", "/none", undefined],
     ["getData", "/bob", undefined],

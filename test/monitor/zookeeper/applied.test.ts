@@ -25,6 +25,16 @@ describe("watch events and responses of one batch", () => {
     ]);
   });
 
+  test("carry the zxid of their entry", () => {
+    const { fixture, client } = withClient();
+    client.request("addWatch", { path: "/", mode: 1 });
+    client.take();
+    client.send(createPacket(client, "/a"), createPacket(client, "/b"));
+    fixture.apply(fixture.forwarded.splice(0));
+    const zxids = client.received.flatMap(({ kind, zxid }) => (kind === "event" ? [zxid] : []));
+    expect(zxids).toEqual([fixture.zxid - 1, fixture.zxid]);
+  });
+
   test("a multi's events precede its response", () => {
     const { fixture, client } = withClient();
     client.request("getChildren", { path: "/", watch: true });

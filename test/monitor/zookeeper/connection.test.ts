@@ -232,10 +232,10 @@ test("closing a connection is logged once", () => {
 
 describe("connection output", () => {
   test("a watch event is encoded as in ZooKeeper", () => {
-    expect(toHex(encodeEvent("nodeDataChanged", "/a"))).toBe(
+    expect(toHex(encodeEvent("nodeDataChanged", "/a", 0x1_0000_0005))).toBe(
       "0000001e" +
         "ffffffff" +
-        "ffffffffffffffff" +
+        "0000000100000005" +
         "00000000" +
         "00000003" +
         "00000003" +
@@ -251,7 +251,7 @@ describe("connection output", () => {
     const state = fixture.server;
     const serverClient = state.clients.get(client.id);
     if (serverClient === undefined) throw new Error("the client is missing");
-    const event = encodeEvent("nodeCreated", "/e");
+    const event = encodeEvent("nodeCreated", "/e", -1);
     for (const [index, size] of sizes.entries()) {
       const response = size < 0 ? undefined : new Uint8Array(size).fill(index);
       writeReply(state, serverClient, { xid: index, zxid: 0x1_0000_0005, error: -4, response });

@@ -37,13 +37,13 @@ describe("explicit watch operations", () => {
       errorsOf([
         ["checkWatches", 3],
         ["addWatch", 0],
-        ["checkWatches", 1],
-        ["checkWatches", 2],
+        ["checkWatches", 4],
+        ["checkWatches", 5],
         ["removeWatches", 2],
-        ["removeWatches", 3],
+        ["removeWatches", 4],
         ["removeWatches", 3],
       ]),
-    ).toEqual([NOWATCHER, OK, OK, OK, OK, OK, NOWATCHER]);
+    ).toEqual([NOWATCHER, OK, OK, NOWATCHER, NOWATCHER, OK, NOWATCHER]);
   });
 
   test("reject an unknown mode or type", () => {
@@ -51,7 +51,7 @@ describe("explicit watch operations", () => {
       ["addWatch", 2],
       ["addWatch", -1],
       ["removeWatches", 0],
-      ["checkWatches", 4],
+      ["checkWatches", 6],
     ];
     expect(errorsOf(invalidCalls)).toEqual(new Array(4).fill(MARSHALLINGERROR));
   });
@@ -219,6 +219,17 @@ describe("setWatches sends missed events before its reply", () => {
     );
     expect(fixture.server.watches.size).toBe(event === undefined ? 1 : 0);
   });
+});
+
+test("setWatches reveals nothing about a znode that the client may not read", () => {
+  const { fixture, writer, relativeZxid } = afterChanges(["setData", "/a"], ["create", "/a/c"]);
+  const acl = [{ perms: 31, id: { scheme: "ip", id: "192.0.2.1" } }];
+  writer.request("setACL", { path: "/a", acl, version: -1 });
+  fixture.commit();
+  const client = fixture.session();
+  const watches = { dataWatches: ["/a"], existWatches: ["/a", "/a/c"], childWatches: ["/a"] };
+  client.request("setWatches", { relativeZxid, ...watches }, -8);
+  expect(client.take()).toEqual(["/a/c nodeCreated", "xid=-8 error=0"]);
 });
 
 test("setWatches fires in request order and registers the remaining watches", () => {

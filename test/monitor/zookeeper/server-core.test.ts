@@ -222,7 +222,7 @@ describe("limits", () => {
     }
     expect([slow.state, healthy.state, writer.state]).toEqual(["destroyed", "open", "open"]);
     expect(healthy.take()).toHaveLength(31);
-    expect([fixture.server.watches.size, fixture.server.unsentBytes]).toEqual([2, 0]);
+    expect([fixture.server.watches.size, fixture.server.unsentBytes]).toEqual([1, 0]);
   });
 
   test("responses pause until the client reads its output", () => {

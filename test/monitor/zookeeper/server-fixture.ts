@@ -44,7 +44,7 @@ export type Received =
       readonly err: number;
       readonly body: Uint8Array;
     }
-  | { readonly kind: "event"; readonly type: string; readonly path: string };
+  | { readonly kind: "event"; readonly type: string; readonly path: string; readonly zxid: number };
 
 export class TestClient {
   readonly fixture: ServerFixture;
@@ -86,7 +86,8 @@ export class TestClient {
     const { xid, zxid, err } = replyHeader.decode(input);
     if (xid === XIDS.notification) {
       const event: WatcherEvent = watcherEvent.decode(input);
-      this.received.push({ kind: "event", type: eventTypeOf(event.type) ?? "?", path: event.path });
+      const type = eventTypeOf(event.type) ?? "?";
+      this.received.push({ kind: "event", type, path: event.path, zxid });
       return;
     }
     this.received.push({ kind: "reply", xid, zxid, err, body: input.raw(input.remaining) });

@@ -27,8 +27,21 @@ const TYPES: readonly TriggerType[] = [
   "nodeChildrenChanged",
 ];
 
+const KINDS = ["data", "child", "persistent", "recursive"] as const;
+type Kind = (typeof KINDS)[number];
+
+interface Watch {
+  readonly kind: Kind;
+  readonly connection: number;
+  readonly path: string;
+}
+
+function addWatch(table: WatchTable, { kind, connection, path }: Watch): boolean {
+  if (kind === "data" || kind === "child") return table.add(kind, connection, path);
+  return table.addPersistent(connection, path, kind === "recursive");
+}
+
 describe("the events that each watch kind receives", () => {
-  type Kind = "data" | "child" | "persistent" | "recursive";
   const cases: [kind: Kind, created: boolean, deleted: boolean, data: boolean, child: boolean][] = [
     ["data", true, true, true, false],
     ["child", false, true, false, true],
@@ -38,8 +51,7 @@ describe("the events that each watch kind receives", () => {
   test.each(cases)("%s", (kind, ...expected) => {
     const fired = TYPES.map((type) => {
       const table = newTable();
-      if (kind === "data" || kind === "child") table.add(kind, 1, "/a");
-      else table.addPersistent(1, "/a", kind === "recursive");
+      addWatch(table, { kind, connection: 1, path: "/a" });
       return table.trigger(type, "/a").has(1);
     });
     expect(fired).toEqual(expected);
@@ -56,36 +68,29 @@ test("a deletion notifies once and removes both the data and the child watch", (
 
 describe("removing and checking", () => {
   test.each([
-    [WATCHER_TYPES.data, true, false],
-    [WATCHER_TYPES.children, false, true],
-    [WATCHER_TYPES.any, true, true],
-  ])("type %i", (type, data, child) => {
-    const table = newTable();
-    table.add("data", 1, "/a");
-    expect(table.contains(type, "/a")).toBe(data);
-    expect(table.remove(type, 1, "/a")).toBe(data);
-    table.add("child", 1, "/b");
-    expect(table.remove(type, 1, "/b")).toBe(child);
-    expect(table.remove(type, 1, "/b")).toBe(false);
-  });
-
-  test("a check matches any connection's watch, as in ZooKeeper", () => {
-    const table = newTable();
-    table.add("data", 1, "/a");
-    expect(table.contains(WATCHER_TYPES.data, "/a")).toBe(true);
-    expect(table.remove(WATCHER_TYPES.data, 2, "/a")).toBe(false);
+    ["data", ["data"]],
+    ["children", ["child"]],
+    ["persistent", ["persistent"]],
+    ["persistentRecursive", ["recursive"]],
+    ["any", KINDS],
+  ] as const)("type %s matches %j", (name, expected) => {
+    const type = WATCHER_TYPES[name];
+    const matched = KINDS.filter((kind) => {
+      const table = newTable();
+      addWatch(table, { kind, connection: 1, path: "/a" });
+      expect([table.contains(type, 2, "/a"), table.remove(type, 2, "/a")]).toEqual([false, false]);
+      const isPresent = table.contains(type, 1, "/a");
+      expect(table.remove(type, 1, "/a")).toBe(isPresent);
+      expect(table.size === 0).toBe(isPresent);
+      return isPresent;
+    });
+    expect(matched).toEqual(expected);
   });
 });
 
 test("unknown watcher types are rejected", () => {
-  expect([0, 1, 2, 3, 4, -1].map(parseWatcherType)).toEqual([
-    undefined,
-    1,
-    2,
-    3,
-    undefined,
-    undefined,
-  ]);
+  const types = [-1, 0, 1, 2, 3, 4, 5, 6];
+  expect(types.filter((type) => parseWatcherType(type) === type)).toEqual([1, 2, 3, 4, 5]);
 });
 
 describe("watch memory", () => {
@@ -101,6 +106,17 @@ describe("watch memory", () => {
     expect(table.add("data", 1, "/c")).toBe(true);
   });
 
+  test("stays charged until the last watch on a path is gone", () => {
+    const table = newTable({ maxBytesPerConnection: 2 * (WATCH_OVERHEAD + 2) });
+    table.add("data", 1, "/a");
+    table.addPersistent(1, "/a", true);
+    expect(table.add("data", 1, "/b")).toBe(true);
+    table.trigger("nodeDataChanged", "/a");
+    expect(table.add("data", 1, "/c")).toBe(false);
+    table.remove(WATCHER_TYPES.persistentRecursive, 1, "/a");
+    expect(table.add("data", 1, "/c")).toBe(true);
+  });
+
   test("is limited in total", () => {
     const table = newTable({ maxBytes: 2 * (WATCH_OVERHEAD + 2) });
     for (const connection of [1, 2]) expect(table.add("data", connection, "/a")).toBe(true);
@@ -110,35 +126,45 @@ describe("watch memory", () => {
   });
 });
 
+const KINDS_BY_TYPE: Readonly<Record<WatcherCode, readonly Kind[]>> = {
+  1: ["child"],
+  2: ["data"],
+  3: KINDS,
+  4: ["persistent"],
+  5: ["recursive"],
+};
+
+function isTriggered(watch: Watch, type: TriggerType, path: string): boolean {
+  const isChildEvent = type === "nodeChildrenChanged";
+  const isSamePath = watch.path === path;
+  if (watch.kind === "persistent") return isSamePath;
+  if (watch.kind === "data") return isSamePath && !isChildEvent;
+  if (watch.kind === "child") return isSamePath && (isChildEvent || type === "nodeDeleted");
+  return !isChildEvent && (isSamePath || watch.path === "/" || path.startsWith(`${watch.path}/`));
+}
+
 /** Reference model: a flat list of watches. */
 class ModelTable {
-  watches: { kind: "data" | "child"; connection: number; path: string; mode: string }[] = [];
+  watches: Watch[] = [];
 
-  set(kind: "data" | "child", connection: number, path: string, mode: string): void {
-    this.drop((w) => w.kind === kind && w.connection === connection && w.path === path);
-    this.watches.push({ kind, connection, path, mode });
+  /** ZooKeeper counts a connection and path once in each of its two tables. */
+  get size(): number {
+    const count = (...kinds: Kind[]): number => {
+      const watches = this.watches.filter(({ kind }) => kinds.includes(kind));
+      return new Set(watches.map(({ connection, path }) => `${connection} ${path}`)).size;
+    };
+    return count("data", "persistent", "recursive") + count("child", "persistent");
   }
 
-  drop(condition: (watch: ModelTable["watches"][number]) => boolean): boolean {
+  drop(condition: (watch: Watch) => boolean): boolean {
     const before = this.watches.length;
     this.watches = this.watches.filter((watch) => !condition(watch));
     return this.watches.length < before;
   }
 
   trigger(type: TriggerType, path: string): number[] {
-    const kinds =
-      type === "nodeChildrenChanged"
-        ? ["child"]
-        : type === "nodeDeleted"
-          ? ["data", "child"]
-          : ["data"];
-    const matches = this.watches.filter(({ kind, path: watchPath, mode }) => {
-      if (!kinds.includes(kind)) return false;
-      if (mode !== "recursive") return watchPath === path;
-      if (type === "nodeChildrenChanged") return false;
-      return watchPath === path || watchPath === "/" || path.startsWith(`${watchPath}/`);
-    });
-    this.drop((watch) => watch.mode === "standard" && matches.includes(watch));
+    const matches = this.watches.filter((watch) => isTriggered(watch, type, path));
+    this.drop((watch) => ["data", "child"].includes(watch.kind) && matches.includes(watch));
     return [...new Set(matches.map(({ connection }) => connection))].sort();
   }
 }
@@ -146,13 +172,12 @@ class ModelTable {
 test("the table matches the reference model", async () => {
   const path = fc.constantFrom("/", "/a", "/a/b", "/a/b/c", "/ab");
   const connection = fc.integer({ min: 1, max: 3 });
-  const kind = fc.constantFrom<"data" | "child">("data", "child");
+  const kind = fc.constantFrom(...KINDS);
   const call = fc.oneof(
     fc.record({ call: fc.constant("add" as const), kind, connection, path }),
-    fc.record({ call: fc.constant("persist" as const), connection, path, recursive: fc.boolean() }),
     fc.record({
       call: fc.constant("remove" as const),
-      type: fc.constantFrom<WatcherCode>(1, 2, 3),
+      type: fc.constantFrom<WatcherCode>(1, 2, 3, 4, 5),
       connection,
       path,
     }),
@@ -165,16 +190,10 @@ test("the table matches the reference model", async () => {
       const model = new ModelTable();
       for (const step of calls) {
         if (step.call === "add") {
-          table.add(step.kind, step.connection, step.path);
-          model.set(step.kind, step.connection, step.path, "standard");
-        } else if (step.call === "persist") {
-          table.addPersistent(step.connection, step.path, step.recursive);
-          const mode = step.recursive ? "recursive" : "persistent";
-          for (const each of ["data", "child"] as const) {
-            model.set(each, step.connection, step.path, mode);
-          }
+          addWatch(table, step);
+          model.watches.push(step);
         } else if (step.call === "remove") {
-          const kinds = [[], ["child"], ["data"], ["data", "child"]][step.type] ?? [];
+          const kinds = KINDS_BY_TYPE[step.type];
           const expected = model.drop(
             (w) =>
               kinds.includes(w.kind) && w.connection === step.connection && w.path === step.path,
@@ -188,7 +207,7 @@ test("the table matches the reference model", async () => {
             model.trigger(step.type, step.path),
           );
         }
-        expect(table.size).toBe(model.watches.length);
+        expect(table.size).toBe(model.size);
       }
     }),
     { numRuns: 500 },
@@ -197,10 +216,10 @@ test("the table matches the reference model", async () => {
 
 const { standard, recursive } = WATCH_MODES;
 
-function trigger(index: WatchIndex, path: string, isChildrenChanged = false) {
+function trigger(index: WatchIndex, path: string) {
   const fired = new Set<number>();
   const removed: number[] = [];
-  index.trigger(path, isChildrenChanged, { fired, removed });
+  index.trigger(path, { fired, removed });
   return { fired: [...fired], removed };
 }
 
@@ -214,7 +233,7 @@ test("a one-shot watch fires once, and only for its own path", () => {
   expect([index.size, index.pathCount, index.connectionCount]).toEqual([0, 0, 0]);
 });
 
-test("a recursive watch covers the subtree but not child-list changes", () => {
+test("a recursive watch covers the subtree", () => {
   const index = new WatchIndex();
   index.add(7, "/a", recursive);
   index.add(8, "/", recursive);
@@ -222,22 +241,19 @@ test("a recursive watch covers the subtree but not child-list changes", () => {
   expect(trigger(index, "/a").fired).toEqual([7, 8]);
   expect(trigger(index, "/").fired).toEqual([8]);
   expect(trigger(index, "/ab").fired).toEqual([8]);
-  expect(trigger(index, "/a", true).fired).toEqual([]);
-  index.remove(8, "/");
-  index.remove(7, "/a");
+  index.remove(8, "/", recursive);
+  index.remove(7, "/a", recursive);
   expect(trigger(index, "/a/b/c").fired).toEqual([]);
 });
 
-test("the last call sets the mode, so a read makes a persistent watch one-shot", () => {
+test.each([false, true])("a recursive watch outlives a one-shot watch (shared: %s)", (isShared) => {
   const index = new WatchIndex();
-  for (const other of [false, true]) {
-    if (other) index.add(1, "/a", standard);
-    index.add(7, "/a", recursive);
-    index.add(7, "/a", standard);
-    expect(trigger(index, "/a/b").fired).toEqual([]);
-    expect(trigger(index, "/a").removed).toContain(7);
-    expect(index.size).toBe(0);
-  }
+  if (isShared) index.add(1, "/a", standard);
+  index.add(7, "/a", recursive);
+  index.add(7, "/a", standard);
+  expect(trigger(index, "/a").removed).not.toContain(7);
+  expect(trigger(index, "/a/b").fired).toEqual([7]);
+  expect([index.size, index.modesOf(7, "/a")]).toEqual([1, recursive]);
 });
 
 test("removing a connection removes all its watches", () => {

@@ -63,6 +63,34 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "zookeeper/read-replaces-persistent-watch",
+    invariant: "A one-shot watch does not end a persistent watch on the same path.",
+    file: "monitor/zookeeper/watch-table.ts",
+    find: "path, previous | modes);",
+    replace: "path, modes);",
+    killedBy: {
+      test: "test/monitor/zookeeper/watch-table.test.ts",
+      title: "outlives a one-shot watch",
+    },
+  },
+  {
+    name: "zookeeper/exists-ignores-acl",
+    invariant: "A znode's Stat needs READ permission.",
+    file: "monitor/tree/read.ts",
+    find: "request.identities, PERMS.READ);\n  if (found.error === ERRORS.NONODE)",
+    replace:
+      '[{ scheme: "super", id: "" }, ...request.identities], PERMS.READ);\n  if (found.error === ERRORS.NONODE)',
+    killedBy: { test: "test/monitor/tree/read.test.ts", title: "without READ permission" },
+  },
+  {
+    name: "zookeeper/restored-watch-ignores-acl",
+    invariant: "A watch event needs READ permission, also after a reconnection.",
+    file: "monitor/zookeeper/local-requests.ts",
+    find: "error !== ERRORS.NOAUTH",
+    replace: "error !== ERRORS.BADARGUMENTS",
+    killedBy: { test: "test/monitor/zookeeper/local-requests.test.ts", title: "reveals nothing" },
+  },
+  {
     name: "zookeeper/never-resends",
     invariant: "A forwarded request that gets no response is resent (M4).",
     file: "monitor/zookeeper/server-core.ts",
