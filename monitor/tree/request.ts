@@ -79,8 +79,7 @@ function dispatch(tree: Tree, context: WriteContext, op: number, input: Reader):
     case OPCODES.setACL:
       return withStat(tree, applySetAcl(tree, context, setACLRequest.decode(input)));
     case OPCODES.check:
-      // ZooKeeper fails to encode the reply to a successful check outside a multi, and never
-      // responds. Kelp does respond.
+      // Only monitors of release 0.3 forward a check outside a multi.
       return { error: applyCheck(tree, context, checkVersionRequest.decode(input)).error };
     case OPCODES.multi:
       return multi(tree, context, multiRequest.decode(input));

@@ -156,7 +156,6 @@ const ROUTES: ReadonlyMap<number, Route> = new Map<number, Route>([
   [OPCODES.delete, "write"],
   [OPCODES.setData, "write"],
   [OPCODES.setACL, "write"],
-  [OPCODES.check, "write"],
   [OPCODES.multi, "write"],
   // Always rejected from clients, but ZooKeeper logs the failure as a transaction.
   [OPCODES.deleteContainer, "write"],

@@ -75,7 +75,7 @@ test("a client's deleteContainer never removes a container", () => {
   expect(fixture.read(client, "exists", { path: "/c", watch: false }).errorName).toBe("OK");
 });
 
-test("a successful standalone check gets a reply, unlike in ZooKeeper 3.8", () => {
+test("a standalone check, which a monitor of release 0.3 may have logged, is applied", () => {
   const { fixture, client } = withSession();
   fixture.create(client, "/a");
   const { zxid } = fixture;

@@ -331,7 +331,7 @@ describe("without a quorum", () => {
 });
 
 describe("an unknown opcode", () => {
-  test.each([0, 10, 23, 50, -1, -100, 999])(
+  test.each([0, 10, 13, 23, 50, -1, -100, 999])(
     "%i returns UNIMPLEMENTED and closes the connection",
     (op) => {
       const { client } = withClient();
