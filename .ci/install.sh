@@ -79,11 +79,11 @@ install_applications() {
     bun=1.3.11 litestream=0.5.10 python=3.12 deltalake=1.5.0 polars=1.44.2
 }
 
-# The class paths of test/interop/java.
+# install_java_libraries PROJECT...: downloads class paths of test/interop/java.
 install_java_libraries() {
   local project
   export KELP_JAVA_LIBRARIES=$SCRATCH/java
-  for project in hadoop sdk; do
+  for project; do
     mvn --batch-mode --quiet --file "test/interop/java/$project/pom.xml" \
       org.apache.maven.plugins:maven-dependency-plugin:2.8:copy-dependencies \
       -Dmaven.repo.local="$SCRATCH/maven" -Dmdep.stripVersion \

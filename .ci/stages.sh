@@ -87,8 +87,9 @@ stage_upgrade() {
 }
 
 stage_zookeeper() {
-  install_debian_packages system zookeeper zookeeper-clients
+  install_debian_packages system zookeeper zookeeper-clients java
   install_zookeeper_clients
+  install_java_libraries zookeeper
   run_tests "$@"
 }
 
@@ -142,7 +143,8 @@ stage_failover() {
 }
 
 stage_interop() {
-  install_debian_packages system zookeeper tools swift s3-clients nbd-clients
+  install_debian_packages system zookeeper java tools swift s3-clients nbd-clients
+  install_java_libraries zookeeper
   if [[ $* == *minio* ]]; then install_minio; fi
   run_tests "$@"
 }
@@ -155,7 +157,23 @@ stage_applications() {
 
 stage_java() {
   install_debian_packages system java
-  install_java_libraries
+  install_java_libraries hadoop sdk
+  run_tests "$@"
+}
+
+stage_zktests() {
+  install_debian_packages system java
+  install_java_libraries curator
+  run_tests "$@"
+}
+
+stage_curator() {
+  stage_zktests "$@"
+}
+
+stage_kafka() {
+  install_debian_packages system java
+  install_java_libraries kafka
   run_tests "$@"
 }
 

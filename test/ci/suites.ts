@@ -99,6 +99,9 @@ const FILE_STAGES: readonly (readonly [RegExp, Stage])[] = [
     /\/applications\/.*\.interop\./,
     { name: "applications", run: "release", workers: 2, setupSeconds: 120 },
   ],
+  [/\/java\/zookeeper-suite\./, { name: "zktests", run: "by name", setupSeconds: 90 }],
+  [/\/java\/curator-suite\./, { name: "curator", run: "by name", setupSeconds: 90 }],
+  [/\/java\/kafka\./, { name: "kafka", run: "by name", setupSeconds: 90 }],
   [/\/java\/.*\.interop\./, { name: "java", run: "release", workers: 1, setupSeconds: 180 }],
   [/\.interop\./, { name: "interop", run: "release", workers: 2, setupSeconds: 90 }],
 ];

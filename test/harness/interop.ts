@@ -100,7 +100,7 @@ function installHints(tool: InteropTool): { readonly install: string; readonly c
   }
   if ("mavenProject" in tool) {
     return {
-      install: "run .ci/run java",
+      install: "run its stage with .ci/run",
       ciEntry: `${tool.mavenProject} to the Maven projects in .ci/install.sh`,
     };
   }

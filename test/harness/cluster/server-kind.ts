@@ -1,5 +1,6 @@
 /** The servers that an `Ensemble` can run, and zoo.cfg presets for them. */
 import { existsSync } from "node:fs";
+import { libraryPath } from "../java-libraries.ts";
 import { KELP_SCRIPT } from "../kelp-script.ts";
 
 export interface ServerKind {
@@ -21,27 +22,32 @@ const CLASS_PATH = [
   "netty-transport-native-unix-common",
 ].map((name) => `/usr/share/java/${name}.jar`);
 
+const QUICK_START = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
+
 export const KELP: ServerKind = {
   name: "Kelp",
   command: [process.execPath, KELP_SCRIPT, "monitor", "--config"],
 };
 /** With JVM options that favour startup time, for tests. */
-export const APACHE = apache("-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1");
+export const APACHE = apache(CLASS_PATH, QUICK_START);
+/** The release that the monitors follow, from Maven Central. Debian's is older. */
+export const APACHE_REFERENCE = apache([libraryPath("zookeeper", "*")], QUICK_START);
 /** With upstream's JVM options, for benchmarks. */
-export const APACHE_AS_SHIPPED = apache("-Xmx1000m");
+export const APACHE_AS_SHIPPED = apache(CLASS_PATH, ["-Xmx1000m"]);
 
 /** For `interopTool`. `zooinspector` is the only command that the package installs in PATH. */
 export const APACHE_TOOL = { command: "zooinspector", debianPackage: "zookeeper" };
 
 /** Digest credentials of the superuser in `INTEROP_SETTINGS`, which bypass all ACLs. */
 export const SUPER_CREDENTIALS = "super:test";
+export const SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
 
 /** Enables the optional features. Disables fsync, because these tests do not cut power. */
 export const INTEROP_SETTINGS = {
   maxClientCnxns: 0,
   "4lw.commands.whitelist": "*",
   extendedTypesEnabled: true,
-  "DigestAuthenticationProvider.superDigest": "super:D/InIHSb7yEEbrWz8b9l71RjZJU=",
+  "DigestAuthenticationProvider.superDigest": SUPER_DIGEST,
   forceSync: "no",
 };
 
@@ -63,11 +69,11 @@ export function checkApacheInstalled(): string | undefined {
   return `missing ${missing.join(", ")}: run apt-get install zookeeper libslf4j-java`;
 }
 
-function apache(...jvmOptions: readonly string[]): ServerKind {
+function apache(classPath: readonly string[], jvmOptions: readonly string[]): ServerKind {
   const command = [
     // Kill the JVM even if this process dies without running its exit handlers.
     ...["setpriv", "--pdeathsig", "KILL"],
-    ...[JAVA, ...jvmOptions, "-cp", CLASS_PATH.join(":")],
+    ...[JAVA, ...jvmOptions, "-cp", classPath.join(":")],
     "-Djava.awt.headless=true",
     "-Dzookeeper.admin.enableServer=false",
     "-Dzookeeper.jmx.log4j.disable=true",

@@ -2,8 +2,9 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test, vi } from "vitest";
+import { libraryPath } from "../../harness/java-libraries.ts";
 import { ApplicationCluster, BUCKET, REGION } from "../applications/application-cluster.ts";
-import { compile, libraryPath, runJUnit, withLibraries } from "./junit.ts";
+import { compile, runJUnit, withLibraries } from "./junit.ts";
 
 vi.setConfig({ testTimeout: 600_000 });
 

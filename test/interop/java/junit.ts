@@ -3,12 +3,9 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { SaxesParser } from "saxes";
 import { interopTool, type Suite } from "../../harness/interop.ts";
+import { librariesOf, libraryPath, type MavenProject } from "../../harness/java-libraries.ts";
 import type { ApplicationCluster } from "../applications/application-cluster.ts";
 
-/** A folder beside this file, whose pom.xml lists the libraries of one class path. */
-type Project = "hadoop" | "sdk";
-
-const { KELP_JAVA_LIBRARIES = "/usr/local/share/java" } = process.env;
 /** The tests are too short to gain from the optimizing compiler. */
 const QUICK_START = "-XX:TieredStopAtLevel=1";
 
@@ -19,23 +16,18 @@ interface Outcomes {
   readonly failed: Record<string, string>;
 }
 
-export function libraryPath(project: Project, name = ""): string {
-  return join(KELP_JAVA_LIBRARIES, project, name);
-}
-
-export function withLibraries(project: Project): Suite {
-  const mavenProject = `test/interop/java/${project}`;
-  return interopTool({ command: libraryPath(project), mavenProject });
+export function withLibraries(project: MavenProject): Suite {
+  return interopTool(librariesOf(project));
 }
 
 /** The home directory receives the classes, and may hold further sources and resources. */
-function classPath({ home }: ApplicationCluster, project: Project): string {
+function classPath({ home }: ApplicationCluster, project: MavenProject): string {
   return `${home}:${libraryPath(project, "*")}`;
 }
 
 export async function compile(
   site: ApplicationCluster,
-  project: Project,
+  project: MavenProject,
   sources: readonly string[],
 ): Promise<void> {
   const paths = ["-cp", classPath(site, project), "-sourcepath", site.home, "-d", site.home];
@@ -44,7 +36,7 @@ export async function compile(
 
 export async function runJUnit(
   site: ApplicationCluster,
-  project: Project,
+  project: MavenProject,
   className: string,
   properties: Readonly<Record<string, string>> = {},
 ): Promise<Outcomes> {

@@ -7,13 +7,13 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { Ensemble } from "../../harness/cluster/ensemble.ts";
 import {
-  APACHE,
-  APACHE_TOOL,
+  APACHE_REFERENCE,
   INTEROP_SETTINGS,
   KELP,
   type ServerKind,
 } from "../../harness/cluster/server-kind.ts";
 import { interopTool } from "../../harness/interop.ts";
+import { librariesOf } from "../../harness/java-libraries.ts";
 import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
 import { Differential } from "./differential.ts";
 import { printScript } from "./script.ts";
@@ -26,10 +26,10 @@ const START_TIMEOUT_MS = 60_000;
 
 const INJECTION_OPTIONS = { stepCount: STEP_COUNT, maxTrials: 150 };
 
-const suite = interopTool(APACHE_TOOL);
+const suite = interopTool(librariesOf("zookeeper"));
 
 suite("two Apache ZooKeeper servers", () => {
-  const differential = useDifferential(APACHE, APACHE, 1);
+  const differential = useDifferential(APACHE_REFERENCE, APACHE_REFERENCE, 1);
 
   test.each([...SEEDS, RANDOM_SEED])("agree on seed %i", async (seed) => {
     expect((await differential().check(seed, { stepCount: STEP_COUNT }))?.text).toBeUndefined();
@@ -76,7 +76,7 @@ suite("two Apache ZooKeeper servers", () => {
 
 for (const size of [1, 3] as const) {
   suite(`Kelp with ${size} servers`, () => {
-    const differential = useDifferential(APACHE, KELP, size);
+    const differential = useDifferential(APACHE_REFERENCE, KELP, size);
     test.each([...SEEDS, RANDOM_SEED])("matches Apache ZooKeeper on seed %i", async (seed) => {
       expect((await differential().check(seed, { stepCount: STEP_COUNT }))?.text).toBeUndefined();
     });

@@ -29,7 +29,6 @@ import {
 
 const NAMES = ["a", "b", "c"];
 const CREDENTIALS = ["ann:1", "bob:2"];
-const IMPOSSIBLE_VERSION = 100;
 const MAX_BURST = 6;
 const MAX_MULTI_OPS = 4;
 
@@ -205,10 +204,17 @@ function ttlBody(prng: Prng) {
   return { ...createBody(prng), flags, ttl: isTtl ? randomPick(prng, TTLS) : TTL };
 }
 
+/** Avoids TTL flags, with which Apache ZooKeeper rejects the multi without consuming a zxid. */
+function multiCreateBody(prng: Prng) {
+  const body = createBody(prng);
+  return body.flags === 5 || body.flags === 6 ? { ...body, flags: CREATE_FLAGS.PERSISTENT } : body;
+}
+
+/** createContainer has its own flags, because Kelp does not let the opcode decide in a multi. */
 const MULTI_OPS: Choice<MultiOp> = [
-  [6, (prng) => ({ type: "create", ...createBody(prng) })],
-  [3, (prng) => ({ type: "create2", ...createBody(prng) })],
-  [1, (prng) => ({ type: "createContainer", ...containerBody(prng) })],
+  [6, (prng) => ({ type: "create", ...multiCreateBody(prng) })],
+  [3, (prng) => ({ type: "create2", ...multiCreateBody(prng) })],
+  [1, (prng) => ({ type: "createContainer", ...createBody(prng), flags: CREATE_FLAGS.CONTAINER })],
   [1, (prng) => ({ type: "createTTL", ...ttlBody(prng) })],
   [4, (prng) => ({ type: "delete", path: writePath(prng), version: version(prng) })],
   [
@@ -258,8 +264,6 @@ const REQUESTS: Choice<ScriptRequest> = [
   [4, (prng) => ({ op: "setACL", body: { ...versioned(prng), acl: acl(prng) } })],
   [8, (prng) => ({ op: "multi", body: randomList(prng, (each) => pick(each, MULTI_OPS)) })],
   [3, (prng) => ({ op: "multiRead", body: randomList(prng, (each) => pick(each, READ_OPS)) })],
-  // Apache ZooKeeper never responds to a successful check outside a multi.
-  [1, (prng) => ({ op: "check", body: { path: writePath(prng), version: IMPOSSIBLE_VERSION } })],
   [
     5,
     (prng) => ({
@@ -307,23 +311,17 @@ const auth = (scheme: string, secret: string): ScriptRequest => ({
   body: { type: 0, scheme, auth: utf8(secret) },
 });
 
-const UNKNOWN_TYPES = [999, 0, -1, 10, 23, 108, -100];
+const UNKNOWN_TYPES = [999, 0, -1, 10, 23, 108, -100, OPCODES.check];
 /** Truncated or malformed request bodies. */
 const BAD_BODIES = ["", "00", "ffffffff", "7fffffff", "00000005", "0000000161", "80000000"];
+/** The only write is multi: in Apache ZooKeeper, other malformed writes consume no zxid. */
 const BODY_TYPES = [
-  OPCODES.create,
-  OPCODES.create2,
-  OPCODES.createTTL,
-  OPCODES.delete,
   OPCODES.exists,
   OPCODES.getData,
-  OPCODES.setData,
   OPCODES.getACL,
-  OPCODES.setACL,
   OPCODES.getChildren,
   OPCODES.getChildren2,
   OPCODES.sync,
-  OPCODES.check,
   OPCODES.multi,
   OPCODES.multiRead,
   OPCODES.setWatches,

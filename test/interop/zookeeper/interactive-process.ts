@@ -39,8 +39,8 @@ export class InteractiveProcess {
   }
 
   /** Consumes and returns output up to the end of the next match. */
-  async expectOutput(pattern: RegExp): Promise<string> {
-    const deadlineMs = performance.now() + TIMEOUT_MS;
+  async expectOutput(pattern: RegExp, timeoutMs = TIMEOUT_MS): Promise<string> {
+    const deadlineMs = performance.now() + timeoutMs;
     for (;;) {
       const found = pattern.exec(this.#output);
       if (found !== null) {

@@ -6,19 +6,16 @@
  * after it. Exit codes: 0 no difference, 1 differences found, 2 usage error.
  */
 
+import { existsSync } from "node:fs";
 import { Command, CommanderError, Option } from "commander";
 import { Ensemble } from "../../harness/cluster/ensemble.ts";
-import {
-  APACHE,
-  checkApacheInstalled,
-  INTEROP_SETTINGS,
-  KELP,
-} from "../../harness/cluster/server-kind.ts";
+import { APACHE_REFERENCE, INTEROP_SETTINGS, KELP } from "../../harness/cluster/server-kind.ts";
+import { libraryPath } from "../../harness/java-libraries.ts";
 import { parseCount, randomSeed } from "../../harness/run-options.ts";
 import { Differential } from "./differential.ts";
 import { type Target, targetOf } from "./script-run.ts";
 
-const SUBJECTS = { kelp: KELP, apache: APACHE };
+const SUBJECTS = { kelp: KELP, apache: APACHE_REFERENCE };
 const USAGE_EXIT_CODE = 2;
 
 interface Arguments {
@@ -74,9 +71,9 @@ async function compareUntil(
   end: number,
   { steps, size, subject }: Pick<Arguments, "steps" | "size" | "subject">,
 ): Promise<{ readonly found: boolean; readonly checked: number }> {
-  const kinds = [APACHE, SUBJECTS[subject]];
-  const missing = checkApacheInstalled();
-  if (missing !== undefined) throw new Error(missing);
+  const kinds = [APACHE_REFERENCE, SUBJECTS[subject]];
+  const jars = libraryPath("zookeeper");
+  if (!existsSync(jars)) throw new Error(`${jars} is missing; see docs/internals/ci.md`);
   const started: Ensemble[] = [];
   try {
     for (const kind of kinds) {

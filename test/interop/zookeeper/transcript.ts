@@ -36,7 +36,6 @@ const TAKES_ZXID: ReadonlySet<string> = new Set([
   "delete",
   "setData",
   "setACL",
-  "check",
   "multi",
 ]);
 

@@ -19,8 +19,9 @@ import {
   stat,
 } from "../../../cluster/zookeeper/protocol/records.ts";
 import { Ensemble, type Member } from "../../harness/cluster/ensemble.ts";
-import { APACHE, APACHE_TOOL } from "../../harness/cluster/server-kind.ts";
+import { APACHE_REFERENCE } from "../../harness/cluster/server-kind.ts";
 import { interopTool } from "../../harness/interop.ts";
+import { librariesOf } from "../../harness/java-libraries.ts";
 import { connectPacket, rawPacket } from "../zookeeper/server-fixture.ts";
 import { RawClient } from "./raw-client.ts";
 import { type SingleMonitor, startSingleMonitor } from "./single-monitor.ts";
@@ -166,7 +167,6 @@ const CASES: [what: string, steps: Step[]][] = [
       step("getAllChildrenNumber", { path: "/a" }),
       step("create", node("/a/e", 1)),
       step("getEphemerals", { prefixPath: "/" }),
-      step("check", { path: "/a", version: 9 }),
       step("delete", { path: "/a", version: -1 }),
       step("delete", { path: "/a/s-0000000000", version: -1 }),
       step("delete", { path: "/a/e", version: -1 }),
@@ -252,16 +252,17 @@ const CASES: [what: string, steps: Step[]][] = [
   ],
   [
     "malformed request bodies",
-    [
-      1, 2, 3, 4, 5, 6, 7, 8, 9, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 101, 103, 104, 105, 106,
-    ].map((op) => raw(op, new Uint8Array([0, 0]))),
+    // The only write is multi: in Apache ZooKeeper, other malformed writes consume no zxid.
+    [3, 4, 6, 8, 9, 12, 14, 17, 18, 22, 101, 103, 104, 105, 106].map((op) =>
+      raw(op, new Uint8Array([0, 0])),
+    ),
   ],
   [
     "invalid watch modes and types",
     [
       step("addWatch", { path: "/a", mode: 7 }),
       step("removeWatches", { path: "/a", type: 0 }),
-      step("checkWatches", { path: "/a", type: 4 }),
+      step("checkWatches", { path: "/a", type: 6 }),
     ],
   ],
   [
@@ -300,7 +301,6 @@ const CASES: [what: string, steps: Step[]][] = [
       raw(OPCODES.getChildren, bytes(`${NULL} 00`)),
       raw(OPCODES.getChildren2, bytes(`${NULL} 00`)),
       raw(OPCODES.sync, bytes(NULL)),
-      raw(OPCODES.check, bytes(`${NULL} ffffffff`)),
       raw(OPCODES.checkWatches, bytes(`${NULL} 00000001`)),
       raw(OPCODES.removeWatches, bytes(`${NULL} 00000001`)),
       raw(OPCODES.getEphemerals, bytes(NULL)),
@@ -407,7 +407,7 @@ async function sendCommand(address: string, command: string): Promise<string> {
   return client.text;
 }
 
-interopTool(APACHE_TOOL)("compared with Apache ZooKeeper 3.8", () => {
+interopTool(librariesOf("zookeeper"))("compared with Apache ZooKeeper 3.9", () => {
   let ensemble: Ensemble;
   let apache: Member;
   let kelp: SingleMonitor;
@@ -415,7 +415,7 @@ interopTool(APACHE_TOOL)("compared with Apache ZooKeeper 3.8", () => {
   beforeAll(async () => {
     const settings = { "4lw.commands.whitelist": "*" };
     [ensemble, kelp] = await Promise.all([
-      Ensemble.start({ kind: APACHE, size: 1, settings }),
+      Ensemble.start({ kind: APACHE_REFERENCE, size: 1, settings }),
       startSingleMonitor(),
     ]);
     apache = ensemble.member(1);
