@@ -52,11 +52,40 @@ export function decryptionFailed(subject: string): ServiceError {
   return new ServiceError("DECRYPTION_FAILED", `${subject} failed authentication.`);
 }
 
-/** The random key of one object version or multipart upload. */
-export class DataKey implements StripeFormat {
+type TagSubject = "manifest" | "part";
+
+/** Authenticates the order and sizes of an object's segments, or the size of one uploaded part. */
+export class SegmentSigner {
   readonly #material: Uint8Array;
 
   constructor(material: Uint8Array) {
+    this.#material = material;
+  }
+
+  sign(subject: TagSubject, segments: readonly Segment[]): Uint8Array {
+    const fields = segments.map(({ stripes, part, size }) => [
+      originalStripesId(stripes),
+      part,
+      size,
+    ]);
+    return deriveKey(this.#material, subject, fields).subarray(0, TAG_SIZE);
+  }
+
+  hasSigned(subject: TagSubject, segments: readonly Segment[], tag?: Uint8Array): boolean {
+    return tag?.byteLength === TAG_SIZE && timingSafeEqual(tag, this.sign(subject, segments));
+  }
+
+  verify(subject: TagSubject, segments: readonly Segment[], tag?: Uint8Array): void {
+    if (!this.hasSigned(subject, segments, tag)) throw decryptionFailed(`The ${subject}`);
+  }
+}
+
+/** The random key of one object version or multipart upload. */
+export class DataKey extends SegmentSigner implements StripeFormat {
+  readonly #material: Uint8Array;
+
+  constructor(material: Uint8Array) {
+    super(material);
     this.#material = material;
   }
 
@@ -112,19 +141,9 @@ export class DataKey implements StripeFormat {
     }
   }
 
-  /** Authenticates the order and sizes of an object's segments, or the size of one uploaded part. */
-  sign(subject: "manifest" | "part", segments: readonly Segment[]): Uint8Array {
-    const fields = segments.map(({ stripes, part, size }) => [
-      originalStripesId(stripes),
-      part,
-      size,
-    ]);
-    return deriveKey(this.#material, subject, fields).subarray(0, TAG_SIZE);
-  }
-
-  verify(subject: "manifest" | "part", segments: readonly Segment[], tag?: Uint8Array): void {
-    if (tag?.byteLength === TAG_SIZE && timingSafeEqual(tag, this.sign(subject, segments))) return;
-    throw decryptionFailed(`The ${subject}`);
+  /** Derives a key that can sign parts and manifests, but cannot decrypt them. */
+  deriveSigningKey(): Uint8Array {
+    return deriveKey(this.#material, "signing key", "");
   }
 
   /** Creating a cipher from a KeyObject is faster than from bytes. */

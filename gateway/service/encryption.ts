@@ -18,7 +18,7 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";
 import { DEFAULT_KEY, deriveKey, KEY_SIZE, type KeyStore } from "../store/key-store.ts";
-import { DataKey, decryptionFailed } from "./data-key.ts";
+import { DataKey, decryptionFailed, SegmentSigner } from "./data-key.ts";
 import type { Envelope } from "./object-metadata.ts";
 
 const BINDING_SIZE = 16;
@@ -143,7 +143,10 @@ export function sealData({ dataKey, envelope }: ObjectCipher, data: ObjectData) 
 /** The inverse of `sealData`. */
 export function unsealData({ dataKey, envelope }: ObjectCipher, data: ObjectData): ObjectData {
   if (data.type === "inline") return { ...data, bytes: dataKey.decryptInline(data.bytes) };
-  dataKey.verify("manifest", data.segments, envelope.manifestTag);
+  if (dataKey.hasSigned("manifest", data.segments, envelope.manifestTag)) return data;
+  // The signing key of a multipart upload may have made the tag instead (upload-keys.ts).
+  const uploadSigner = new SegmentSigner(dataKey.deriveSigningKey());
+  uploadSigner.verify("manifest", data.segments, envelope.manifestTag);
   return data;
 }
 

@@ -71,6 +71,8 @@ export const uploadMetadata = extendedRecord(
   { lock: optional(objectLock), envelope: optional(envelope) },
   /** The ACL and condition headers of the first request, which apply to the later ones. */
   { aclHeaders: optional(map(str, str, { max: MAX_HEADERS })) },
+  /** Lets an SSE-C upload complete without the customer's key. Needs the feature "release-0-4". */
+  { wrappedSigningKey: optional(bytes) },
 );
 export type UploadMetadata = TypeOf<typeof uploadMetadata>;
 

@@ -38,7 +38,7 @@ export async function putParts(
   const { key, storageClass, upload } = target;
   const envelope = await objects.commit(guard, async (current) => {
     const { owner } = current;
-    const envelope = await objects.createEnvelope(current, target);
+    const { envelope } = await objects.createUploadKeys(current, target);
     const metadata = encode(uploadMetadata, { headers: new Map(), initiator: owner, envelope });
     const details = { metadata, acl: EMPTY_BYTES, tags: NO_TAGS };
     await objects.beginUpload(guard.ticket, current, key, { upload, owner, storageClass, details });

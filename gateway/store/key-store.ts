@@ -190,6 +190,11 @@ export class KeyStore {
     return deriveKey(this.#customerSalt, "binding", toHex(binding));
   }
 
+  /** Derives the key that wraps an upload's signing key. A cluster key rotation keeps it. */
+  deriveUploadKey(wrappedDataKey: Uint8Array): Uint8Array {
+    return deriveKey(this.#customerSalt, "upload", toHex(wrappedDataKey));
+  }
+
   /** Returns all keys in name order, including damaged ones. Skips entries with invalid names. */
   async list(): Promise<KeySummary[]> {
     const keys: KeySummary[] = [];

@@ -7,16 +7,21 @@ import { TAG_SIZE } from "../../../cluster/auth/gcm.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { type Codec, decode, encode, type TypeOf } from "../../../cluster/wire/codec.ts";
 import { BLOCK_BYTES, DataKey } from "../../../gateway/service/data-key.ts";
-import { objectMetadata } from "../../../gateway/service/object-metadata.ts";
+import { objectMetadata, uploadMetadata } from "../../../gateway/service/object-metadata.ts";
 import { operateOrThrow } from "../../../gateway/store/operation.ts";
 import { mapToStripes } from "../../../gateway/store/stripes.ts";
-import { SSE } from "../s3/handlers/customer-key.ts";
+import { customerKeyHeaders, SSE } from "../s3/handlers/customer-key.ts";
 import { type GatewayFixture, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { completionXml, startOnePartUpload } from "../s3/handlers/s3-caller.ts";
 import { DATA_POOL } from "../store/fake-cluster.ts";
 
 const KEY = "/bucket/key";
 const S3 = { [SSE]: "AES256" };
+const CUSTOMER = customerKeyHeaders("a");
+const MODES = [
+  { mode: "SSE-S3", write: S3, read: {} },
+  { mode: "SSE-C", write: CUSTOMER, read: CUSTOMER },
+];
 const STORED_BLOCK = BLOCK_BYTES + TAG_SIZE;
 const DATA = randomBytes(3 * BLOCK_BYTES);
 const FAILED = "500 InternalError";
@@ -98,32 +103,38 @@ test("a block is valid only in its own segment, and marks the end of that segmen
   }
 });
 
-test("rejects a manifest whose parts were removed, reordered or repeated", async () => {
-  const fixture = await startBucket();
-  const alice = fixture.caller();
-  const path = `${KEY}?uploadId=${(await alice.post(`${KEY}?uploads`, "", S3)).one("UploadId")}`;
-  const parts = [];
-  for (const [index, body] of [Buffer.alloc((5 << 20) + 1, "a"), "bc"].entries()) {
-    const number = index + 1;
-    parts.push({ number, etag: (await alice.put(`${path}&partNumber=${number}`, body)).etag });
-  }
-  await alice.post(path, completionXml(parts));
-  expect((await alice.get(KEY, { range: "bytes=-4" })).text).toBe("aabc");
-  const changes: Parameters<typeof withSegments>[1][] = [
-    (all) => all.slice(1),
-    (all) => all.toReversed(),
-    (all) => [...all, ...all],
-    () => [],
-  ];
-  for (const change of changes) {
-    forge(fixture, indexClass.get, (found) => withSegments(found, change));
-    expect((await alice.get(KEY)).outcome).toBe(FAILED);
-  }
-});
+test.each(MODES)(
+  "rejects a manifest with removed, reordered or repeated parts: $mode",
+  async ({ write, read }) => {
+    const fixture = await startBucket();
+    const alice = fixture.caller();
+    const path = `${KEY}?uploadId=${(await alice.post(`${KEY}?uploads`, "", write)).one("UploadId")}`;
+    const parts = [];
+    for (const [index, body] of [Buffer.alloc((5 << 20) + 1, "a"), "bc"].entries()) {
+      const number = index + 1;
+      parts.push({
+        number,
+        etag: (await alice.put(`${path}&partNumber=${number}`, body, read)).etag,
+      });
+    }
+    await alice.post(path, completionXml(parts));
+    expect((await alice.get(KEY, { range: "bytes=-4", ...read })).text).toBe("aabc");
+    const changes: Parameters<typeof withSegments>[1][] = [
+      (all) => all.slice(1),
+      (all) => all.toReversed(),
+      (all) => [...all, ...all],
+      () => [],
+    ];
+    for (const change of changes) {
+      forge(fixture, indexClass.get, (found) => withSegments(found, change));
+      expect((await alice.get(KEY, read)).outcome).toBe(FAILED);
+    }
+  },
+);
 
-test("does not complete an upload with a part whose size was changed", async () => {
+test.each(MODES)("rejects a part whose size was changed: $mode", async ({ write }) => {
   const fixture = await startBucket();
-  const { path, completion } = await startOnePartUpload(fixture.caller(), KEY, { headers: S3 });
+  const { path, completion } = await startOnePartUpload(fixture.caller(), KEY, { headers: write });
   forge(fixture, indexClass.listParts, ({ parts, isComplete }) => ({
     isComplete,
     parts: parts.map(({ number, uploaded }) => ({
@@ -132,6 +143,34 @@ test("does not complete an upload with a part whose size was changed", async () 
     })),
   }));
   expect((await fixture.caller().post(path, completion)).outcome).toBe(FAILED);
+});
+
+/** Starts an SSE-C upload with one part, and returns it with its stored record. */
+async function startCustomerUpload(fixture: GatewayFixture) {
+  const started = await startOnePartUpload(fixture.caller(), KEY, { headers: CUSTOMER });
+  const { index } = await fixture.gateway.buckets.get({ tenant: "", name: "bucket" });
+  const upload = started.path.slice(started.path.indexOf("=") + 1);
+  const found = await index.callByKey(indexClass.getUpload, "key", { upload });
+  return { ...started, found, metadata: decode(uploadMetadata, found.upload.details.metadata) };
+}
+
+test("does not complete an upload with the parts and the signing key of another upload", async () => {
+  const fixture = await startBucket();
+  const [own, other] = [await startCustomerUpload(fixture), await startCustomerUpload(fixture)];
+  const metadata = encode(uploadMetadata, { ...other.metadata, envelope: own.metadata.envelope });
+  forge(fixture, indexClass.getUpload, (found) => ({
+    ...found,
+    upload: { ...found.upload, details: { ...found.upload.details, metadata } },
+  }));
+  expect((await fixture.caller().post(other.path, other.completion)).outcome).toBe(FAILED);
+});
+
+test("a signing key cannot decrypt", () => {
+  const dataKey = new DataKey(randomBytes(32));
+  const stored = dataKey.encryptInline(DATA.subarray(0, 10));
+  expect(() => new DataKey(dataKey.deriveSigningKey()).decryptInline(stored)).toThrow(
+    expect.objectContaining({ code: "DECRYPTION_FAILED" }),
+  );
 });
 
 test("rejects an index entry that was changed or taken from another object", async () => {

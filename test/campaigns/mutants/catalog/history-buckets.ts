@@ -22,8 +22,8 @@ export const BUCKET_HISTORY_MUTANTS: readonly Mutant[] = [
     name: "history-buckets/deleted-block-revival",
     invariant: "H21: The limit of deleted buckets refuses no revival.",
     file: "gateway/store/buckets.ts",
-    find: "isNew && this.#hasRelease04 ?",
-    replace: "this.#hasRelease04 ?",
+    find: "isNew && this.hasRelease04 ?",
+    replace: "this.hasRelease04 ?",
     killedBy: {
       test: "test/gateway/history/deleted-buckets.test.ts",
       title: "refuses only new buckets",

@@ -3,6 +3,7 @@ import { Readable } from "node:stream";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-values.ts";
+import { ALL_FEATURES, BASELINE } from "../../../../cluster/map/features.ts";
 import { respond } from "../../../../gateway/http/respond.ts";
 import { parsePublicUrl } from "../../../../gateway/s3/protocol/request.ts";
 import { BLOCK_BYTES } from "../../../../gateway/service/data-key.ts";
@@ -125,7 +126,7 @@ describe.each([
 test("every request that uses an SSE-C object needs its key", async () => {
   const { alice } = await start();
   await alice.put(KEY, "secret", CUSTOMER);
-  const { path, completion } = await startOnePartUpload(alice, KEY, { headers: CUSTOMER });
+  const { path } = await startOnePartUpload(alice, KEY, { headers: CUSTOMER });
   for (const wrong of [{}, customerKeyHeaders("b")]) {
     const responses = [
       await alice.get(KEY, wrong),
@@ -133,12 +134,47 @@ test("every request that uses an SSE-C object needs its key", async () => {
       await alice.get(`${KEY}?attributes`, { "x-amz-object-attributes": "ETag", ...wrong }),
       await alice.put("/bucket/copy", "", { "x-amz-copy-source": KEY, ...wrong }),
       await alice.put(`${path}&partNumber=1`, "part", wrong),
-      await alice.post(path, completion, wrong),
     ];
-    expect(responses.map(({ status }) => status)).toEqual(Array(6).fill(400));
+    expect(responses.map(({ status }) => status)).toEqual(Array(5).fill(400));
   }
   await alice.put(KEY, "public");
   expect((await alice.get(KEY, CUSTOMER)).outcome).toBe("400 InvalidRequest");
+});
+
+describe("the completion of an SSE-C upload", () => {
+  test("needs no key, but refuses a wrong one", async () => {
+    const { fixture, alice } = await start();
+    const { path, completion } = await startOnePartUpload(alice, KEY, { headers: CUSTOMER });
+    const refused = await alice.post(path, completion, customerKeyHeaders("b"));
+    expect(refused.outcome).toBe("400 InvalidRequest");
+    expect((await fixture.newGatewayCaller().post(path, completion)).outcome).toBe("200");
+    expect((await alice.get(KEY)).outcome).toBe("400 InvalidRequest");
+    expect((await alice.get(KEY, CUSTOMER)).text).toBe("part");
+    await alice.put("/bucket/copy", "", {
+      "x-amz-copy-source": KEY,
+      ...customerKeyHeaders("a", SOURCE),
+    });
+    expect((await alice.get("/bucket/copy")).text).toBe("part");
+  });
+
+  test("needs the key if the upload has a checksum", async () => {
+    const { alice } = await start();
+    const headers = { ...CUSTOMER, "x-amz-checksum-algorithm": "CRC32" };
+    const { path, completion } = await startOnePartUpload(alice, KEY, { headers });
+    expect((await alice.post(path, completion)).outcome).toBe("400 InvalidRequest");
+    expect((await alice.post(path, completion, CUSTOMER)).outcome).toBe("200");
+    expect((await alice.get(KEY, CUSTOMER)).text).toBe("part");
+  });
+
+  test("needs the key if the upload began before its feature was enabled", async () => {
+    const { fixture, alice } = await start();
+    fixture.cluster.features = new Set(BASELINE);
+    const { path, completion } = await startOnePartUpload(alice, KEY, { headers: CUSTOMER });
+    fixture.cluster.features = ALL_FEATURES;
+    expect((await alice.post(path, completion)).outcome).toBe("400 InvalidRequest");
+    expect((await alice.post(path, completion, CUSTOMER)).outcome).toBe("200");
+    expect((await alice.get(KEY, CUSTOMER)).text).toBe("part");
+  });
 });
 
 test.each([
