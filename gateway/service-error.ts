@@ -42,6 +42,8 @@ const SERVICE_ERRORS = {
   MASTER_KEY_DISABLED: "client",
   /** The SSE-C key is wrong or missing, or the object has none. */
   CUSTOMER_KEY_INVALID: "client",
+  /** The bucket blocks SSE-C. */
+  ENCRYPTION_BLOCKED: "client",
   /** The multipart upload began before the bucket had default encryption. */
   UPLOAD_NOT_ENCRYPTED: "client",
   /** Default encryption was enabled while the body was being stored. A retry succeeds. */

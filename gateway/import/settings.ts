@@ -247,7 +247,11 @@ async function convertEncryption(body: Buffer, job: ImportJob, bucket: Bucket) {
   const rule = readEncryptionRule(body);
   const keyId =
     rule.keyId === undefined ? undefined : await importMasterKey(job, bucket, rule.keyId);
-  return encode(encryptionRule, { ...rule, keyId });
+  const { hasRelease04 } = job.buckets;
+  if (rule.blockedType === "SSE-C" && !hasRelease04)
+    job.omit("encryption", "SSE-C cannot be blocked until the upgrade to 0.4 has finished");
+  const blockedType = hasRelease04 ? rule.blockedType : undefined;
+  return encode(encryptionRule, { ...rule, keyId, blockedType });
 }
 
 async function convertLifecycle(body: Buffer, job: ImportJob): Promise<Uint8Array> {

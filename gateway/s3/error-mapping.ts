@@ -33,6 +33,7 @@ const SERVICE_ERRORS: Record<ServiceErrorCode, { code: S3ErrorCode; keepsMessage
   MASTER_KEY_NOT_FOUND: { code: "KMS.NotFoundException", keepsMessage: true },
   MASTER_KEY_DISABLED: { code: "KMS.DisabledException", keepsMessage: true },
   CUSTOMER_KEY_INVALID: { code: "InvalidRequest", keepsMessage: true },
+  ENCRYPTION_BLOCKED: { code: "AccessDenied", keepsMessage: true },
   UPLOAD_NOT_ENCRYPTED: { code: "InvalidRequest", keepsMessage: true },
   WRITE_NOT_ENCRYPTED: { code: "ServiceUnavailable", keepsMessage: true },
   DECRYPTION_FAILED: { code: "InternalError", keepsMessage: true },

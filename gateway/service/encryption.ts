@@ -13,8 +13,8 @@ import type { ObjectData } from "../../client/class/bucket-index/index-values.ts
 import { TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import { unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { concatBytes, equalBytes, toHex } from "../../cluster/base/bytes.ts";
-import { bool, optional, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { bool, oneOf, optional, str, type TypeOf } from "../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";
 import { DEFAULT_KEY, deriveKey, KEY_SIZE, type KeyStore } from "../store/key-store.ts";
@@ -30,18 +30,26 @@ export type EncryptionRequest =
   | { readonly mode: "SSE-C"; readonly customerKey: Uint8Array };
 
 /** A bucket's default encryption: SSE-KMS if it has a `keyId`, and SSE-S3 otherwise. */
-export const encryptionRule = versioned(
-  1,
-  record({
+export const encryptionRule = extendedRecord(
+  {
     keyId: optional(str),
     /** Has no effect: S3 Bucket Keys save calls to an external KMS, and Kelp makes none. */
     hasBucketKey: bool,
-  }),
+  },
+  /** S3's `BlockedEncryptionTypes`. Needs the feature "release-0-4". */
+  { blockedType: optional(oneOf("NONE", "SSE-C")) },
 );
 export type EncryptionRule = TypeOf<typeof encryptionRule>;
 
 export function hasDefaultEncryption({ settings }: Pick<Bucket, "settings">): boolean {
   return settings.has("encryption");
+}
+
+/** Throws if the bucket blocks new objects with this kind of encryption. */
+export function checkModeAllowed(bucket: Bucket, mode: Envelope["mode"] | undefined): void {
+  if (mode !== "SSE-C" || readSetting(bucket, "encryption", encryptionRule)?.blockedType !== mode) return;
+  const message = "The bucket blocks uploads with a customer key (SSE-C). Omit the key.";
+  throw new ServiceError("ENCRYPTION_BLOCKED", message);
 }
 
 export function toRequest({ keyId }: EncryptionRule): EncryptionRequest {

@@ -42,6 +42,12 @@ the webhook, --prefix and --suffix are optional, and select the rules to remove.
 Example:
   kelp bucket notify photos thumbnails --events 'ObjectCreated:*' --suffix .jpg`;
 
+/** Keeps a block of SSE-C, which is part of the same setting. */
+async function setDefaultEncryption(client: S3Client, url: S3Url, keyId: string | undefined) {
+  const blockedType = (await bucketEncryption.get(client, url))?.blockedType;
+  await bucketEncryption.put(client, url, { keyId, hasBucketKey: false, blockedType });
+}
+
 export function registerBucketSettings(group: Command): void {
   s3Subcommand(group, "encrypt", "encrypt a bucket's new objects by default")
     .argument("<bucket>", "bucket name", parseBucketUrl)
@@ -53,7 +59,7 @@ export function registerBucketSettings(group: Command): void {
       withS3(flags, async (client) => {
         const { off, kmsKey: keyId } = flags;
         if (off) await bucketEncryption.remove(client, url);
-        else await bucketEncryption.put(client, url, { keyId, hasBucketKey: false });
+        else await setDefaultEncryption(client, url, keyId);
         const encryption = off ? undefined : describeEncryption(keyId);
         await printLine(
           flags,

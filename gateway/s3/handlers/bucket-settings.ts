@@ -114,8 +114,14 @@ export const bucketEncryption = {
   async put(call: ApiCall): Promise<S3Response> {
     const bucket = await call.authorizeBucket();
     const rule = readEncryptionRule(await call.readDocument());
+    const { hasRelease04 } = call.gateway.buckets;
+    if (rule.blockedType === "SSE-C" && !hasRelease04) {
+      const message = "SSE-C cannot be blocked until the cluster's upgrade to 0.4 has finished.";
+      throw new S3Error("NotImplemented", message);
+    }
+    const stored = hasRelease04 ? rule : { ...rule, blockedType: undefined };
     await call.gateway.objects.checkEncryption(bucket, toRequest(rule));
-    await commitSetting(call, "encryption", () => encode(encryptionRule, rule));
+    await commitSetting(call, "encryption", () => encode(encryptionRule, stored));
     return OK;
   },
 };

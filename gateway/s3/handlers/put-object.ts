@@ -23,6 +23,7 @@ import type { ApiCall, S3Response } from "./call.ts";
 import { newVersionHeader } from "./find-object.ts";
 import { authorizeLock } from "./object-lock.ts";
 import { putOnce } from "./retried-write.ts";
+import { checkModeAllowed } from "../../service/encryption.ts";
 import { expirationHeaders, getAccessSettings, storedAcl } from "./stored-settings.ts";
 
 /** Maximum size of a single PUT, copy or part. */
@@ -108,6 +109,7 @@ export function readObjectSettings(call: ApiCall, bucket: Bucket): ObjectSetting
   if (lock !== undefined) authorizeLock(call, bucket, lock);
   gateway.objects.resolveStorageClass(storageClass);
   const encryption = readEncryption(call);
+  checkModeAllowed(bucket, encryption?.mode);
   if (isUnderGrant && encryption?.mode === "SSE-C") {
     const message = "A grant does not allow SSE-C, which the bucket's owner could not read.";
     throw new S3Error("AccessDenied", message);

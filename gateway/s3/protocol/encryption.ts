@@ -4,10 +4,12 @@ import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
   checkChildren,
   malformedXml,
+  optionalChild,
   optionalText,
   readXml,
   requiredChild,
   requiredText,
+  type XmlElement,
   type XmlSource,
 } from "../../../client/s3/protocol/xml-reader.ts";
 import { fieldsXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
@@ -22,6 +24,7 @@ const AES = "AES256";
 const KMS = "aws:kms";
 const ROOT = "ServerSideEncryptionConfiguration";
 const DEFAULTS = "ApplyServerSideEncryptionByDefault";
+const BLOCKED = "BlockedEncryptionTypes";
 
 const customerHeaders = (prefix: string) => ({
   algorithm: `${prefix}-customer-algorithm`,
@@ -145,25 +148,40 @@ export function readEncryptionRule(source: XmlSource): EncryptionRule {
   const root = readXml(source, ROOT);
   checkChildren(root, "Rule");
   const rule = requiredChild(root, "Rule");
-  if (rule.children.some(({ name }) => name === "BlockedEncryptionTypes"))
-    throw new S3Error("NotImplemented", "BlockedEncryptionTypes is not implemented.");
-  checkChildren(rule, DEFAULTS, "BucketKeyEnabled");
-  const defaults = requiredChild(rule, DEFAULTS);
-  checkChildren(defaults, "SSEAlgorithm", "KMSMasterKeyID");
-  const keyId = optionalText(defaults, "KMSMasterKeyID");
-  checkAlgorithm(requiredText(defaults, "SSEAlgorithm"), keyId, ["SSEAlgorithm", "KMSMasterKeyID"]);
+  checkChildren(rule, DEFAULTS, "BucketKeyEnabled", BLOCKED);
+  const blocked = optionalChild(rule, BLOCKED);
+  // A rule that only blocks a type means SSE-S3, which is the default of every bucket in Amazon S3.
+  const defaults = blocked ? optionalChild(rule, DEFAULTS) : requiredChild(rule, DEFAULTS);
+  const keyId = defaults && readDefaultKeyId(defaults);
   const bucketKey = optionalText(rule, "BucketKeyEnabled") ?? "false";
   if (bucketKey !== "true" && bucketKey !== "false") {
     throw malformedXml("BucketKeyEnabled must be true or false.");
   }
-  return { keyId, hasBucketKey: bucketKey === "true" };
+  const blockedType = blocked && readBlockedType(blocked);
+  return { keyId, hasBucketKey: bucketKey === "true", blockedType };
 }
 
-export function encryptionRuleXml({ keyId, hasBucketKey }: EncryptionRule): XmlNode {
+/** Returns undefined for SSE-S3. */
+function readDefaultKeyId(defaults: XmlElement): string | undefined {
+  checkChildren(defaults, "SSEAlgorithm", "KMSMasterKeyID");
+  const keyId = optionalText(defaults, "KMSMasterKeyID");
+  checkAlgorithm(requiredText(defaults, "SSEAlgorithm"), keyId, ["SSEAlgorithm", "KMSMasterKeyID"]);
+  return keyId;
+}
+
+function readBlockedType(blocked: XmlElement): EncryptionRule["blockedType"] {
+  checkChildren(blocked, "EncryptionType");
+  const type = optionalText(blocked, "EncryptionType");
+  if (type === undefined || type === "NONE" || type === "SSE-C") return type;
+  throw malformedXml(`The EncryptionType of ${BLOCKED} must be NONE or SSE-C.`);
+}
+
+export function encryptionRuleXml({ keyId, hasBucketKey, blockedType }: EncryptionRule): XmlNode {
   const defaults = { SSEAlgorithm: keyId === undefined ? AES : KMS, KMSMasterKeyID: keyId };
   const rule: XmlNode[] = [
     [DEFAULTS, fieldsXml(defaults)],
     ["BucketKeyEnabled", String(hasBucketKey)],
   ];
+  if (blockedType !== undefined) rule.push([BLOCKED, [["EncryptionType", blockedType]]]);
   return [ROOT, [["Rule", rule]]];
 }

@@ -5,6 +5,8 @@ import { buffer } from "node:stream/consumers";
 import { beforeEach, expect, test, vi } from "vitest";
 import type { HttpResponse } from "../../../client/s3/transport.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
+import { ALL_FEATURES, BASELINE } from "../../../cluster/map/features.ts";
+import { blockEncryption } from "../s3/handlers/customer-key.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { importBucket } from "../../../gateway/import/import-bucket.ts";
 import type { ImportJob } from "../../../gateway/import/import-job.ts";
@@ -356,6 +358,17 @@ test("reports SSE-C, and applies lifecycle rules only after a complete final run
   expect((await here.get("/bucket?lifecycle")).status).toBe(404);
   await run({ isFinal: true });
   expect((await here.get("/bucket?lifecycle")).one("Days")).toBe("1");
+});
+
+test("copies a block of SSE-C only once its feature is enabled", async () => {
+  await blockEncryption(there, "SSE-C");
+  target.cluster.features = new Set(BASELINE);
+  expect(await run()).toEqual({ omitted: ["encryption"] });
+  const rule = await here.get("/bucket?encryption");
+  expect([rule.one("SSEAlgorithm"), rule.all("EncryptionType")]).toEqual(["AES256", []]);
+  target.cluster.features = ALL_FEATURES;
+  expect(await run()).toEqual({});
+  expect((await here.get("/bucket?encryption")).all("EncryptionType")).toEqual(["SSE-C"]);
 });
 
 test("follows the source's settings until they are changed in Kelp", async () => {

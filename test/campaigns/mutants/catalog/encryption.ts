@@ -109,4 +109,20 @@ export const ENCRYPTION_MUTANTS: readonly Mutant[] = [
     replace: "hasChecksum || !buckets",
     killedBy: { test: S3_TESTS, title: "began before its feature" },
   },
+  {
+    name: "encryption/block-not-checked-at-commit",
+    invariant: "G1: no SSE-C upload completes once its bucket blocks SSE-C.",
+    file: "gateway/s3/handlers/multipart.ts",
+    find: "checkModeAllowed(current,",
+    replace: "checkModeAllowed(bucket,",
+    killedBy: { test: S3_TESTS, title: "a completion that is in progress" },
+  },
+  {
+    name: "encryption/block-not-gated",
+    invariant: "C12: no gateway of release 0.3.0 meets a rule with a blocked type.",
+    file: "gateway/s3/handlers/bucket-settings.ts",
+    find: '() => encode(encryptionRule, stored)',
+    replace: '() => encode(encryptionRule, { ...stored, ...rule })',
+    killedBy: { test: S3_TESTS, title: "not stored before its feature" },
+  },
 ];

@@ -14,6 +14,7 @@ import {
 } from "../../../gateway/s3/handlers/s3-caller.ts";
 import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
+import { blockEncryption } from "../../../gateway/s3/handlers/customer-key.ts";
 import { type Exchange, errorResponse, FaultyProxy } from "./faulty-proxy.ts";
 
 const MIB = 1 << 20;
@@ -509,7 +510,9 @@ describe("encryption and storage classes", () => {
     expect((await s3("bucket", "encrypt", "bucket", "--kms-key", "none")).err).toContain(
       "does not exist",
     );
+    await blockEncryption(alice, "SSE-C");
     await succeed("bucket", "encrypt", "bucket");
+    expect((await alice.get("/bucket?encryption")).one("EncryptionType")).toBe("SSE-C");
     expect(await succeed("info", "bucket")).toMatch(/Encryption +SSE-S3\n/);
     const upload = await startOnePartUpload(alice, "/bucket/key");
     await alice.post(upload.path, upload.completion);

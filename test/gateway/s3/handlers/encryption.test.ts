@@ -10,7 +10,8 @@ import { BLOCK_BYTES } from "../../../../gateway/service/data-key.ts";
 import { DEFAULT_KEY } from "../../../../gateway/store/key-store.ts";
 import { createCaller, REQUEST_IDS, slowCallerTo } from "../../http/assembled-gateway.ts";
 import { DATA_POOL } from "../../store/fake-cluster.ts";
-import { customerKeyHeaders, SSE } from "./customer-key.ts";
+import { FORM_TYPE, formBody } from "../../swift/swift-caller.ts";
+import { blockEncryption, customerKeyHeaders, SSE } from "./customer-key.ts";
 import { startBucket } from "./gateway-fixture.ts";
 import { completionXml, type S3Caller, startOnePartUpload } from "./s3-caller.ts";
 
@@ -296,5 +297,68 @@ describe("default encryption", () => {
     expect(completed.outcome).toBe("400 InvalidRequest");
     expect((await alice.put(`${path}&partNumber=2`, "a")).outcome).toBe("400 InvalidRequest");
     expect((await alice.delete(path)).status).toBe(204);
+  });
+});
+
+describe("BlockedEncryptionTypes", () => {
+  const DENIED = "403 AccessDenied";
+
+  test("refuses every write with a customer key, but no read", async () => {
+    const { fixture, alice } = await start();
+    await alice.put("/bucket?acl", "", { "x-amz-acl": "public-read-write" });
+    await alice.put("/bucket/old", "old", CUSTOMER);
+    const { path, completion } = await startOnePartUpload(alice, KEY, { headers: CUSTOMER });
+    const copy = { "x-amz-copy-source": "/bucket/old", ...customerKeyHeaders("a", SOURCE) };
+    const form = formBody({ key: "key", ...CUSTOMER }, { file: "new" }).replace('"f"', '"file"');
+    const write = async () => [
+      await alice.put(KEY, "new", CUSTOMER),
+      await fixture.caller("").post("/bucket", form, FORM_TYPE),
+      await alice.put(KEY, "", { ...copy, ...CUSTOMER }),
+      await alice.post(`${KEY}?uploads`, "", CUSTOMER),
+      await alice.put(`${path}&partNumber=2`, "part", CUSTOMER),
+      await alice.put(`${path}&partNumber=3`, "", { ...copy, ...CUSTOMER }),
+      await alice.post(path, completion),
+    ];
+
+    await blockEncryption(alice, "SSE-C");
+    expect((await alice.get("/bucket?encryption")).all("EncryptionType")).toEqual(["SSE-C"]);
+    expect((await write()).map(({ outcome }) => outcome)).toEqual(Array(7).fill(DENIED));
+    expect((await alice.head(KEY)).status).toBe(404);
+    expect((await alice.get("/bucket/old", CUSTOMER)).text).toBe("old");
+    expect((await alice.put("/bucket/copy", "", copy)).headers).toMatchObject(S3);
+
+    await blockEncryption(alice, "NONE");
+    expect((await alice.get("/bucket?encryption")).all("EncryptionType")).toEqual(["NONE"]);
+    expect((await write()).filter(({ status }) => status >= 300)).toEqual([]);
+  });
+
+  test("applies to a write or a completion that is in progress", async () => {
+    const { fixture, alice } = await start();
+    const block = () => blockEncryption(alice, "SSE-C");
+    const slow = slowCallerTo(fixture.startGateway(), "alice", block);
+    expect((await slow.put(KEY, "small", CUSTOMER)).outcome).toBe(DENIED);
+
+    await alice.delete("/bucket?encryption");
+    const { path, completion } = await startOnePartUpload(alice, KEY, { headers: CUSTOMER });
+    const stale = fixture.startGateway();
+    stale.client.before(indexClass.completeUpload.method, block);
+    expect((await fixture.caller("alice", stale).post(path, completion)).outcome).toBe(DENIED);
+    expect((await alice.delete(path)).status).toBe(204);
+    expect((await alice.head(KEY)).status).toBe(404);
+  });
+
+  test.each([["SSE-S3"], ["NONE", "SSE-C"]])("rejects the types %s %s", async (...types) => {
+    const { alice } = await start();
+    expect((await blockEncryption(alice, ...types)).outcome).toBe("400 MalformedXML");
+    expect((await alice.get("/bucket?encryption")).status).toBe(404);
+  });
+
+  test("is not stored before its feature is enabled", async () => {
+    const { fixture, alice } = await start();
+    fixture.cluster.features = new Set(BASELINE);
+    expect((await blockEncryption(alice, "SSE-C")).outcome).toBe("501 NotImplemented");
+    expect((await alice.get("/bucket?encryption")).status).toBe(404);
+    expect((await blockEncryption(alice, "NONE")).outcome).toBe("200");
+    expect((await alice.get("/bucket?encryption")).all("EncryptionType")).toEqual([]);
   });
 });

@@ -86,7 +86,7 @@ describe("S3", () => {
     ["/key?retention", "Retention", "EventHold"],
     ["?object-lock", "ObjectLockConfiguration", "Future"],
     ["-new", "CreateBucketConfiguration/Tags", "Future"],
-    ["?encryption", "ServerSideEncryptionConfiguration/Rule", "BlockedEncryptionTypes"],
+    ["?encryption", "ServerSideEncryptionConfiguration/Rule", "Future"],
   ])("refuses PUT /locked%s with %s/%s", async (path, parents, element) => {
     const alice = (await startBucket()).caller();
     await alice.put("/locked", "", { "x-amz-bucket-object-lock-enabled": "true" });
