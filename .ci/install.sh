@@ -70,6 +70,15 @@ install_minio() {
     minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41
 }
 
+# The functional tests that ship in minio-go's module, for test/interop/minio-go.
+install_minio_go_tests() {
+  local module=github.com/minio/minio-go/v7@v7.4.1 source
+  export KELP_MINIO_GO_TESTS=$SCRATCH/minio-go-tests
+  go mod download "$module"
+  source=$(go list -m -f '{{.Dir}}' "$module")
+  go build -C "$source" -o "$KELP_MINIO_GO_TESTS" functional_tests.go
+}
+
 # The programs of test/interop/applications that Debian does not package.
 install_applications() {
   export KELP_CONDA_TOOLS=$SCRATCH/applications

@@ -177,6 +177,11 @@ stage_kafka() {
   run_tests "$@"
 }
 
+stage_miniogo() {
+  install_minio_go_tests
+  run_tests "$@"
+}
+
 stage_benchmarks() {
   install_debian_packages system zookeeper tools swift s3-clients nbd-clients disk-model
   if [[ $* == *bench/hosts* ]]; then install_minio; fi

@@ -84,6 +84,7 @@ const FILE_STAGES: readonly (readonly [RegExp, Stage])[] = [
     /\/interop\/zookeeper\/.*\.interop\./,
     { name: "zookeeper", run: "release", workers: 2, setupSeconds: 120 },
   ],
+  [/\/minio-go\.interop\./, { name: "miniogo", run: "by name", setupSeconds: 90 }],
   [/\/cinder-services\.interop\./, CINDER],
   [/\/arm64\.interop\./, { name: "arm64", run: "by name", setupSeconds: 60 }],
   [

@@ -31,6 +31,10 @@ export type InteropTool = {
       /** The folder of a pom.xml, whose dependencies .ci/run must download. */
       readonly mavenProject: string;
     }
+  | {
+      /** A Go module, from which .ci/run must build the program. */
+      readonly goModule: string;
+    }
 );
 
 export type Suite = (name: string, body: () => void) => void;
@@ -102,6 +106,13 @@ function installHints(tool: InteropTool): { readonly install: string; readonly c
     return {
       install: "run its stage with .ci/run",
       ciEntry: `${tool.mavenProject} to the Maven projects in .ci/install.sh`,
+    };
+  }
+  if ("goModule" in tool) {
+    const { goModule } = tool;
+    return {
+      install: `run the stage of .ci/run that builds ${goModule}`,
+      ciEntry: `${goModule} to the Go modules in .ci/install.sh`,
     };
   }
   const { debianPackage } = tool;
