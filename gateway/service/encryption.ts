@@ -47,7 +47,8 @@ export function hasDefaultEncryption({ settings }: Pick<Bucket, "settings">): bo
 
 /** Throws if the bucket blocks new objects with this kind of encryption. */
 export function checkModeAllowed(bucket: Bucket, mode: Envelope["mode"] | undefined): void {
-  if (mode !== "SSE-C" || readSetting(bucket, "encryption", encryptionRule)?.blockedType !== mode) return;
+  if (mode !== "SSE-C" || readSetting(bucket, "encryption", encryptionRule)?.blockedType !== mode)
+    return;
   const message = "The bucket blocks uploads with a customer key (SSE-C). Omit the key.";
   throw new ServiceError("ENCRYPTION_BLOCKED", message);
 }

@@ -10,7 +10,12 @@ import { unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { KeyStore } from "../store/key-store.ts";
 import { decryptionFailed, SegmentSigner } from "./data-key.ts";
-import { checkBinding, checkUploadEncrypted, type ObjectCipher, openDataKey } from "./encryption.ts";
+import {
+  checkBinding,
+  checkUploadEncrypted,
+  type ObjectCipher,
+  openDataKey,
+} from "./encryption.ts";
 import type { Envelope } from "./object-metadata.ts";
 
 /** The keys that are stored with an upload. An unencrypted upload has neither. */

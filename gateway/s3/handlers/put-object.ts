@@ -4,6 +4,7 @@ import type { ObjectLock } from "../../../client/class/bucket-index/index-values
 import { selectStoredHeaders } from "../../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
+import { checkModeAllowed } from "../../service/encryption.ts";
 import type { NewVersion, WriteTarget } from "../../service/object-service.ts";
 import { STANDARD } from "../../service/storage-classes.ts";
 import type { Bucket } from "../../store/buckets.ts";
@@ -23,7 +24,6 @@ import type { ApiCall, S3Response } from "./call.ts";
 import { newVersionHeader } from "./find-object.ts";
 import { authorizeLock } from "./object-lock.ts";
 import { putOnce } from "./retried-write.ts";
-import { checkModeAllowed } from "../../service/encryption.ts";
 import { expirationHeaders, getAccessSettings, storedAcl } from "./stored-settings.ts";
 
 /** Maximum size of a single PUT, copy or part. */

@@ -5,15 +5,15 @@ import { buffer } from "node:stream/consumers";
 import { beforeEach, expect, test, vi } from "vitest";
 import type { HttpResponse } from "../../../client/s3/transport.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
-import { ALL_FEATURES, BASELINE } from "../../../cluster/map/features.ts";
-import { blockEncryption } from "../s3/handlers/customer-key.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
+import { ALL_FEATURES, BASELINE } from "../../../cluster/map/features.ts";
 import { importBucket } from "../../../gateway/import/import-bucket.ts";
 import type { ImportJob } from "../../../gateway/import/import-job.ts";
 import { connectRemote } from "../../../gateway/remotes/remote.ts";
 import { groupByKey } from "../../../gateway/replication/copy.ts";
 import { transitionVersion } from "../../../gateway/service/transition.ts";
 import { transportTo } from "../replication/transport.ts";
+import { blockEncryption } from "../s3/handlers/customer-key.ts";
 import {
   ENABLE_VERSIONING,
   GatewayFixture,

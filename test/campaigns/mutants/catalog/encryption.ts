@@ -121,8 +121,8 @@ export const ENCRYPTION_MUTANTS: readonly Mutant[] = [
     name: "encryption/block-not-gated",
     invariant: "C12: no gateway of release 0.3.0 meets a rule with a blocked type.",
     file: "gateway/s3/handlers/bucket-settings.ts",
-    find: '() => encode(encryptionRule, stored)',
-    replace: '() => encode(encryptionRule, { ...stored, ...rule })',
+    find: "() => encode(encryptionRule, stored)",
+    replace: "() => encode(encryptionRule, { ...stored, ...rule })",
     killedBy: { test: S3_TESTS, title: "not stored before its feature" },
   },
 ];

@@ -6,6 +6,7 @@ import { dirname, join } from "node:path";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { encodeUri } from "../../../../client/s3/protocol/uri.ts";
 import { HttpFixture } from "../../../gateway/http/http-fixture.ts";
+import { blockEncryption } from "../../../gateway/s3/handlers/customer-key.ts";
 import { ENABLE_VERSIONING } from "../../../gateway/s3/handlers/gateway-fixture.ts";
 import {
   completionXml,
@@ -14,7 +15,6 @@ import {
 } from "../../../gateway/s3/handlers/s3-caller.ts";
 import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
-import { blockEncryption } from "../../../gateway/s3/handlers/customer-key.ts";
 import { type Exchange, errorResponse, FaultyProxy } from "./faulty-proxy.ts";
 
 const MIB = 1 << 20;
