@@ -14,7 +14,8 @@ const withSuite = interopTool({ command: KELP_MINIO_GO_TESTS, goModule: "minio-g
 const STATUSES = ["PASS", "NA", "FAIL"];
 
 interface LogEntry {
-  readonly name: string;
+  /** Progress messages have no name. */
+  readonly name?: string;
   readonly status: string;
   readonly message?: string;
   readonly error?: string;
@@ -25,6 +26,7 @@ function parseResults(output: string): Map<string, LogEntry> {
   const results = new Map<string, LogEntry>();
   for (const line of output.split("\n").filter((each) => each.startsWith("{"))) {
     const entry: LogEntry = JSON.parse(line);
+    if (entry.name === undefined) continue;
     const name = entry.name.replace("minio-go: ", "");
     const earlier = results.get(name)?.status ?? "";
     if (STATUSES.indexOf(entry.status) > STATUSES.indexOf(earlier)) results.set(name, entry);
