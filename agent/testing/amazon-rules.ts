@@ -1,6 +1,6 @@
 /**
  * The requests that Amazon S3 refuses and Kelp accepts. "Differences from a real cluster" in
- * docs/how-to/testing.md lists them with their sources.
+ * docs/reference/test-server.md lists them with their sources.
  */
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import { isAmazonLocation, readBucketConfiguration } from "../../gateway/s3/protocol/bucket-xml.ts";

@@ -1,6 +1,6 @@
 /** The published types of fault injection and of the request log. */
 
-/** See "Faults" in docs/how-to/testing.md for the effect of each type. */
+/** See "Faults" in docs/reference/test-server.md for the effect of each type. */
 export type FaultType =
   | "slow-down"
   | "internal-error"

@@ -27,6 +27,7 @@ export interface UploadKeys {
 interface UploadRequest extends UploadKeys {
   readonly key: string;
   readonly customerKey: Uint8Array | undefined;
+  readonly hasChecksums?: boolean;
 }
 
 export function withSigningKey(keys: KeyStore, { dataKey, envelope }: ObjectCipher): UploadKeys {
@@ -47,8 +48,9 @@ export async function openCompletionKey(
   bucket: Bucket,
   request: UploadRequest,
 ): Promise<SegmentSigner | undefined> {
+  const needsKey = request.wrappedSigningKey === undefined || request.hasChecksums;
   // A customer key must be the right one, even if the completion does not need it.
-  if (request.wrappedSigningKey === undefined || request.customerKey !== undefined)
+  if (needsKey || request.customerKey !== undefined)
     return (await openPartKeys(keys, bucket, request)).signer;
   checkUpload(keys, bucket, request);
   return openSigningKey(keys, request);

@@ -167,6 +167,15 @@ describe("the completion of an SSE-C upload", () => {
     expect((await alice.get(KEY, CUSTOMER)).text).toBe("part");
   });
 
+  test("needs the key if only a part has a checksum", async () => {
+    const { alice } = await start();
+    const { path, completion } = await startOnePartUpload(alice, KEY, { headers: CUSTOMER });
+    const checksum = { "x-amz-checksum-sha256": hash("sha256", "part", "base64") };
+    await alice.put(`${path}&partNumber=1`, "part", { ...CUSTOMER, ...checksum });
+    expect((await alice.post(path, completion)).outcome).toBe("400 InvalidRequest");
+    expect((await alice.post(path, completion, CUSTOMER)).outcome).toBe("200");
+  });
+
   test("needs the key if the upload began before its feature was enabled", async () => {
     const { fixture, alice } = await start();
     fixture.cluster.features = new Set(BASELINE);
