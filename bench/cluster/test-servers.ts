@@ -1,8 +1,9 @@
 /**
- * Start times of the servers for tests: `kelp up --single`, `startCluster` and MinIO. Every start
- * is a new process with empty storage, and the servers take turns.
+ * Start times of the servers for tests: `kelp up --single`, `kelp test`, `startCluster` and MinIO.
+ * Every start is a new process with empty storage, and the servers take turns.
  */
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { startCluster } from "../../agent/testing/index.ts";
@@ -61,6 +62,7 @@ export async function measureTestServers(
   const add = (name: string, start: Server["start"]) => servers.push({ name, start, starts: [] });
   add("up --single", (probe) => startSingle(own, probe));
   if (baseline) add("baseline's up --single", (probe) => startSingle(baseline, probe));
+  add("test", (probe) => startTest(own, probe));
   add("import and startCluster()", () => startLibrary(own));
   if (baseline) add("baseline's import and startCluster()", () => startLibrary(baseline));
   if (hasMinio()) add("MinIO", startMinio);
@@ -69,7 +71,7 @@ export async function measureTestServers(
     for (const { start, starts } of servers)
       starts.push(await start(`/minio/health/${PROBES[round % PROBES.length]}`));
   }
-  return [...servers.flatMap(report), ...(await measureReset(count))];
+  return [...servers.flatMap(report), ...(await measureReset(count)), await measureRerun(own)];
 }
 
 function report({ name, starts }: Server, index: number): Measurement[] {
@@ -86,6 +88,29 @@ function report({ name, starts }: Server, index: number): Measurement[] {
 function startSingle(root: string, probe: string): Promise<Start> {
   const up = [process.execPath, join(root, "dist/cli/main.js"), "up", "--single"];
   return startServer((dir, port) => [...up, "--dir", dir, "--port", `${port}`], probe, "GET");
+}
+
+function startTest(root: string, probe: string): Promise<Start> {
+  const test = [process.execPath, join(root, "dist/cli/main.js"), "test"];
+  return startServer((_, port) => [...test, "--port", `${port}`], probe, "GET");
+}
+
+/** Measures the time from the end of one run of an exploration to the start of the next. */
+function measureRerun(root: string): Promise<Measurement> {
+  const script = `import { appendFileSync } from "node:fs";
+    const put = (key) => fetch(process.env.AWS_ENDPOINT_URL + "/photos/" + key, { method: "PUT" });
+    for (const key of [1, 2, 3, 4, 5]) await put(key).catch(() => {});
+    appendFileSync("times", performance.timeOrigin + " " + Date.now() + "\\n");`;
+  return withDirectory("kelp-bench-", async (cwd) => {
+    const explore = ["test", "--bucket", "photos:public", "--explore"];
+    const command = [process.execPath, "--input-type=module", "--eval", script];
+    const kelp = join(root, "dist/cli/main.js");
+    execFileSync(process.execPath, [kelp, ...explore, "--", ...command], { cwd, stdio: "pipe" });
+    const lines = (await readFile(join(cwd, "times"), "utf8")).trim().split("\n");
+    const runs = lines.map((line) => line.split(" ").map(Number) as [number, number]);
+    const gaps = runs.slice(1).map(([startMs], index) => startMs - (runs[index]?.[1] ?? 0));
+    return { what: "test --explore: between runs", unit: "ms", ...summarize(gaps), atMost: 300 };
+  });
 }
 
 /** MinIO has no initial buckets, so its start includes their creation by the client. */
