@@ -18,19 +18,28 @@ export interface HttpOutcome extends Outcome {
   readonly text: string;
 }
 
+/** The gateway's own errors have a request ID header, and those of `/_kelp/` are JSON. */
+function isInjected(response: string): boolean {
+  return !/^(?:x-amz-request-id:|content-type: application\/json)/im.test(response);
+}
+
 export class HttpConnection {
   readonly #address: string;
+  readonly #hasFaults: boolean;
   #socket: Socket | undefined;
 
-  constructor(address: string) {
+  /** With `hasFaults`, truncated responses and the 500s that `kelp test` injects are accepted. */
+  constructor(address: string, { hasFaults = false } = {}) {
     this.#address = address;
+    this.#hasFaults = hasFaults;
   }
 
   /** Rejects on a 500, a timeout, or a truncated 2xx response to an intact request. */
   async send(request: WireRequest): Promise<HttpOutcome> {
     const text = await this.#exchange(request);
     const status = text.slice(9, 12) || "closed";
-    if (status === "500") throw new Error(text.slice(0, 1_000));
+    if (status === "500" && !(this.#hasFaults && isInjected(text)))
+      throw new Error(text.slice(0, 1_000));
     return { status, isSuccess: status.startsWith("2"), text };
   }
 
@@ -61,7 +70,8 @@ export class HttpConnection {
       };
       const closed = () => {
         const isTruncated = ending === "keep-alive" && text.startsWith("HTTP/1.1 2");
-        if (isTruncated) reject(new Error(`truncated response: ${text.slice(0, 1_000)}`));
+        if (isTruncated && !this.#hasFaults)
+          reject(new Error(`truncated response: ${text.slice(0, 1_000)}`));
         finish();
       };
       const receive = (chunk: Buffer) => {

@@ -17,6 +17,7 @@ import { startNfs4Target } from "./nfs4-target.ts";
 import { remoteTarget } from "./remote-target.ts";
 import { type Failure, FuzzRun, SESSION_REQUESTS, type System } from "./runner.ts";
 import { startStateTarget } from "./state-target.ts";
+import { startTestingSystem } from "./testing-target.ts";
 
 const PROGRESS_MS = 10_000;
 const PREVIEW_BYTES = 120;
@@ -80,6 +81,7 @@ async function startSystems(onFailure: (reason: string) => void): Promise<System
       startNfsTarget,
       startNfs4Target,
       startMonitorSystem,
+      startTestingSystem,
       startRgwSystem,
       startGatewaySystem,
     ]) {

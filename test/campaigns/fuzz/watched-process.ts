@@ -12,13 +12,16 @@ const PROBE = pathToFileURL(compiledPath("test/campaigns/fuzz/stall-probe.js")).
 const PROBE_TIMEOUT_MS = 30_000;
 
 export interface WatchOptions {
+  readonly env?: NodeJS.ProcessEnv;
   readonly onFailure: (reason: string) => void;
   readonly onLog: (line: string) => void;
 }
 
 /** Resolves when the daemon has printed its first line. */
-export async function startWatched(args: readonly string[], { onFailure, onLog }: WatchOptions) {
+export async function startWatched(args: readonly string[], options: WatchOptions) {
+  const { env, onFailure, onLog } = options;
   const child = spawn(process.execPath, ["--import", PROBE, ...args], {
+    env,
     stdio: ["ignore", "pipe", "pipe", "ipc"],
   });
   const exited = once(child, "close").then(([code, signal]) => {
