@@ -97,10 +97,12 @@ function checkLength({ route, headers }: Facts): Reply | undefined {
   return errorReply(411, "MissingContentLength", "An upload must state its length in advance.");
 }
 
-function checkChecksum({ route: { operation }, headers }: Facts): Reply | undefined {
+function checkChecksum({ route: { operation, query }, headers }: Facts): Reply | undefined {
   const isLocked = operation === "PutObject" && "x-amz-object-lock-retain-until-date" in headers;
   if (operation !== "DeleteObjects" && !isLocked) return undefined;
-  if (Object.keys(headers).some((name) => CHECKSUM_HEADER.test(name))) return undefined;
+  // A presigned URL carries headers in its query.
+  const names = [...Object.keys(headers), ...query.keys()];
+  if (names.some((name) => CHECKSUM_HEADER.test(name))) return undefined;
   const message = "Missing required header for this request: Content-MD5 or x-amz-checksum-*";
   return errorReply(400, "InvalidRequest", message);
 }

@@ -12,6 +12,7 @@ import { isServiceError } from "../../gateway/service-error.ts";
 import type { SwiftGateway } from "../../gateway/swift/gateway.ts";
 import { findRefusal, readLocation, toRegion } from "./amazon-rules.ts";
 import { type Exchange, holdReply, peekBody, type Reply, sendReply, xmlReply } from "./exchange.ts";
+import { retryDespiteClients } from "./reset.ts";
 
 const MAX_DOCUMENT_BYTES = 256 << 10;
 const REGION_HEADER = "x-amz-bucket-region";
@@ -59,7 +60,7 @@ export class AmazonLayer {
     } else if (operation === "GetBucketLocation" && bucketRegion !== undefined) {
       onSuccess(() => xmlReply(200, locationXml(bucketRegion)));
     } else if (operation === "HeadBucket" && bucketRegion !== undefined) {
-      onSuccess((reply) => withRegionHeader(reply, bucketRegion));
+      holdReply(exchange, async (reply) => withRegionHeader(reply, bucketRegion));
     }
     serve();
   }
@@ -72,12 +73,15 @@ export class AmazonLayer {
   /** Gives a new bucket its region and Amazon's defaults. A bucket with a policy stays public. */
   async adopt(name: string, region: string): Promise<void> {
     const { buckets } = this.#gateway;
-    const load = () => buckets.get({ tenant: "", name });
+    const load = () => buckets.getCurrent({ tenant: "", name });
     this.#regions.set(name, region);
-    const { settings } = await load();
-    if (!settings.has("ownership")) await buckets.set(await load(), "ownership", ACLS_DISABLED);
-    if (!settings.has("policy"))
-      await buckets.set(await load(), "publicAccessBlock", PUBLIC_ACCESS_BLOCKED);
+    await retryDespiteClients(async () => {
+      if (!(await hasBucket(this.#gateway, name))) return void this.#regions.delete(name);
+      const { settings } = await load();
+      if (!settings.has("ownership")) await buckets.set(await load(), "ownership", ACLS_DISABLED);
+      if (!settings.has("policy"))
+        await buckets.set(await load(), "publicAccessBlock", PUBLIC_ACCESS_BLOCKED);
+    });
   }
 
   /** Call when all buckets have been removed. */
@@ -88,7 +92,7 @@ export class AmazonLayer {
 
 export async function hasBucket({ buckets }: SwiftGateway, name: string): Promise<boolean> {
   try {
-    await buckets.get({ tenant: "", name });
+    await buckets.getCurrent({ tenant: "", name });
     return true;
   } catch (error) {
     if (isServiceError(error, "BUCKET_NOT_FOUND")) return false;
@@ -109,8 +113,9 @@ function hideInvocationIds({ authenticator }: SwiftGateway): void {
   };
 }
 
+/** Amazon also sends the header with an error, from which anonymous clients learn the region. */
 function withRegionHeader(reply: Reply, region: string): Reply {
-  const isRegion = (index: number) => reply.headers[index - 1] === REGION_HEADER;
-  const headers = reply.headers.map((text, index) => (isRegion(index) ? region : text));
-  return { ...reply, headers };
+  const index = reply.headers.indexOf(REGION_HEADER);
+  const others = index < 0 ? reply.headers : reply.headers.toSpliced(index, 2);
+  return { ...reply, headers: [...others, REGION_HEADER, region] };
 }

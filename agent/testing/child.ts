@@ -50,8 +50,9 @@ export function listAwsVariables({ endpoint, region, accessKey, secretKey }: Con
 export function buildEnvironment(inherited: Environment, connection: Connection): Environment {
   const kept = Object.entries(inherited).filter(([name]) => !/^(?:AWS|AMAZON)_/i.test(name));
   const { hostname } = new URL(connection.endpoint);
-  const unproxied = [inherited["NO_PROXY"] ?? inherited["no_proxy"], hostname];
-  const noProxy = unproxied.includes("*") ? "*" : unproxied.filter(Boolean).join();
+  const host = hostname.replace(/^\[|\]$/g, "");
+  const unproxied = new Set([inherited["NO_PROXY"], inherited["no_proxy"], host].filter(Boolean));
+  const noProxy = unproxied.has("*") ? "*" : [...unproxied].join();
   return {
     ...Object.fromEntries(kept),
     ...listAwsVariables(connection),

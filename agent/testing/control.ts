@@ -40,7 +40,7 @@ export class ControlInterface {
   async reset(): Promise<void> {
     const { front, resetData } = await this.#target.promise;
     await front.faults.abortPending();
-    await this.#removeFaults();
+    await this.removeFaults();
     await resetData();
     this.#log.clear();
   }
@@ -64,7 +64,7 @@ export class ControlInterface {
       response.setHeader("www-authenticate", "Bearer");
       return failure(401, "send the header Authorization: Bearer $AWS_SECRET_ACCESS_KEY");
     }
-    switch (`${message.method} ${message.url?.slice(PREFIX.length)}`) {
+    switch (`${message.method} ${message.url?.slice(PREFIX.length).split("?")[0]}`) {
       case "POST faults": {
         const options = parseFault(await peekBody({ message, response }, MAX_BODY_BYTES));
         if (this.#faults.length >= MAX_FAULTS)
@@ -73,7 +73,7 @@ export class ControlInterface {
         return DONE;
       }
       case "DELETE faults":
-        await this.#removeFaults();
+        await this.removeFaults();
         return DONE;
       case "POST reset":
         await this.reset();
@@ -85,7 +85,8 @@ export class ControlInterface {
     }
   }
 
-  async #removeFaults(): Promise<void> {
+  /** Also executes their late writes. */
+  async removeFaults(): Promise<void> {
     await Promise.all(this.#faults.splice(0).map((fault) => fault.remove()));
   }
 }

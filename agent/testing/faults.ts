@@ -17,7 +17,14 @@ import {
 } from "./exchange.ts";
 import type { Fault, FaultOptions, FaultType, LoggedRequest } from "./fault-types.ts";
 import { type Deliver, LateWrites } from "./late-writes.ts";
-import { checkName, checkOptions, integerBetween, type OptionRules, TEXT } from "./options.ts";
+import {
+  checkName,
+  checkOptions,
+  integerBetween,
+  isText,
+  type OptionRules,
+  TEXT,
+} from "./options.ts";
 
 export const MAX_FAULTS = 1_000;
 const MAX_DELETE_BYTES = 4 << 20;
@@ -55,7 +62,10 @@ export const IS_APPLICABLE: Readonly<Record<FaultType, (request: Summary) => boo
 
 const RULES: OptionRules<FaultOptions> = {
   type: TEXT,
-  operation: ["at least one operation", (value) => [value].flat().length > 0],
+  operation: [
+    "one or more names",
+    (value) => [value].flat().length > 0 && [value].flat().every(isText),
+  ],
   bucket: TEXT,
   key: ["a string or a RegExp", (value) => typeof value === "string" || isRegExp(value)],
   ordinal: integerBetween(1),

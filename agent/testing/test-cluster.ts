@@ -15,7 +15,7 @@ import { Front } from "./front.ts";
 import { LocalDaemons, type OpeningGateway } from "./local-daemons.ts";
 import { checkOptions, integerBetween, isText, type OptionRules, TEXT } from "./options.ts";
 import { RequestLog } from "./request-log.ts";
-import { eraseAccount } from "./reset.ts";
+import { eraseAccount, retryDespiteClients } from "./reset.ts";
 import { createMemoryStorage, openDirectoryStorage } from "./storage.ts";
 
 const CLEAN_TIMEOUT_MS = 30_000;
@@ -146,9 +146,11 @@ async function loadInitialData(
 ): Promise<void> {
   const { gateway, user, front } = target;
   for (const bucket of data.buckets) {
-    if (await hasBucket(gateway, bucket.name)) continue;
-    await ensureBucket(gateway.buckets, user.user, bucket);
-    await front.amazon?.adopt(bucket.name, gateway.region);
+    await retryDespiteClients(async () => {
+      if (await hasBucket(gateway, bucket.name)) return;
+      await ensureBucket(gateway.buckets, user.user, bucket);
+      await front.amazon?.adopt(bucket.name, gateway.region);
+    });
   }
   await uploadFixtures(target, data);
 }

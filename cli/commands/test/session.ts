@@ -2,8 +2,6 @@
 import { once } from "node:events";
 import { S3_PORT } from "../../../agent/layout/daemons.ts";
 import { type Presets, parseBucket, takePresets } from "../../../agent/local/presets.ts";
-import type { Cluster, ClusterOptions } from "../../../agent/testing/cluster-types.ts";
-import { ControlInterface } from "../../../agent/testing/control.ts";
 import {
   buildEnvironment,
   type ChildOptions,
@@ -14,6 +12,8 @@ import {
   STOP_SIGNALS,
   statusOfSignal,
 } from "../../../agent/testing/child.ts";
+import type { Cluster, ClusterOptions } from "../../../agent/testing/cluster-types.ts";
+import { ControlInterface } from "../../../agent/testing/control.ts";
 import { explore, judge, type Run } from "../../../agent/testing/explore/explore.ts";
 import type { Trial } from "../../../agent/testing/explore/trials.ts";
 import { checkFault } from "../../../agent/testing/faults.ts";
@@ -27,6 +27,7 @@ import { EXIT_CODE } from "../../args/errors.ts";
 import { writeOut } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { wrapHanging } from "../../output/text.ts";
+import type { Flags } from "./flags.ts";
 import {
   formatFailedRun,
   formatFailure,
@@ -36,7 +37,6 @@ import {
   formatTrial,
   hasProblems,
 } from "./report.ts";
-import type { Flags } from "./flags.ts";
 
 const DEFAULT_BUDGET_MS = 5 * 60_000;
 /** A run with a fault may take this many times as long as the recorded run, plus the margin. */
@@ -157,6 +157,7 @@ async function runOnce(session: Session, faults: readonly Trial[], launch: Launc
   const command = await launch(session.command, session);
   front.logs.delete(log);
   await Promise.all(injected.map((fault) => fault.remove()));
+  await session.control.removeFaults();
   const requests = log.list();
   if (flags.check === undefined) return { command, check: undefined, requests };
   const checkEnv = { ...env, KELP_COMMAND_STATUS: `${command.status}` };

@@ -187,6 +187,7 @@ test.each<object>([
   { delayMs: 1 },
   { operation: "PutObjcet" },
   { operation: [] },
+  { operation: { toString: 1 } },
   { Key: "a" },
   { rate: 20 },
   { times: 0 },

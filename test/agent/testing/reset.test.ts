@@ -76,6 +76,25 @@ test("succeeds while writes are in flight", async () => {
   await expectInitialState();
 });
 
+test("succeeds while buckets are created and deleted", async () => {
+  let isDone = false;
+  const churn = async (name: string) => {
+    while (!isDone) {
+      await s3.createBucket({ Bucket: name }).catch(() => {});
+      await s3.deleteBucket({ Bucket: name }).catch(() => {});
+    }
+  };
+  const clients = Promise.all(["first", "second", "third"].map(churn));
+  try {
+    for (let count = 0; count < 4; count++) await cluster.reset();
+  } finally {
+    isDone = true;
+    await clients;
+  }
+  await cluster.reset();
+  await expectInitialState();
+});
+
 test("removes the metadata of the Swift account", async () => {
   const keys = { "x-auth-user": cluster.accessKey, "x-auth-key": cluster.secretKey };
   const session = (await fetch(cluster.swiftAuthUrl, { headers: keys })).headers;

@@ -109,6 +109,7 @@ test("the environment keeps no other source of AWS credentials", () => {
     AWS_ENDPOINT_URL_S3: "https://s3.example.com",
     AWS_CONTAINER_CREDENTIALS_FULL_URI: "http://169.254.170.23",
     AWS_CONFIG_FILE: "/home/config",
+    NO_PROXY: "",
     no_proxy: "example.com",
     PATH: "/bin",
   };

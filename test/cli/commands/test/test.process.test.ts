@@ -135,6 +135,17 @@ test("the HTTP interface injects faults, lists requests and resets", SLOW, async
   expect(await once(kelp, "exit")).toEqual([0, null]);
 });
 
+test("the check runs without the faults that the command has injected", SLOW, async () => {
+  const script = (path: string, options: string) =>
+    `fetch(process.env.AWS_ENDPOINT_URL + "${path}", ${options}).then(({ ok }) => process.exit(+!ok))`;
+  const headers = '{ authorization: "Bearer " + process.env.AWS_SECRET_ACCESS_KEY }';
+  const body = JSON.stringify('{"type": "slow-down"}');
+  const inject = script("/_kelp/faults", `{ method: "POST", headers: ${headers}, body: ${body} }`);
+  const check = `node -e '${script("/table/key", '{ method: "PUT" }')}'`;
+  const args = ["--bucket", "table:public", "--check", check, "--", "node", "-e", inject];
+  expect(await kelpTest(...args)).toMatchObject({ status: 0 });
+});
+
 test("the library has no HTTP interface", SLOW, async () => {
   await using cluster = await startCluster({ osds: 1 });
   const headers = { authorization: `Bearer ${cluster.secretKey}` };
