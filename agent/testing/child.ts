@@ -51,7 +51,8 @@ export function buildEnvironment(inherited: Environment, connection: Connection)
   const kept = Object.entries(inherited).filter(([name]) => !/^(?:AWS|AMAZON)_/i.test(name));
   const { hostname } = new URL(connection.endpoint);
   const host = hostname.replace(/^\[|\]$/g, "");
-  const unproxied = new Set([inherited["NO_PROXY"], inherited["no_proxy"], host].filter(Boolean));
+  const { NO_PROXY: upper, no_proxy: lower } = inherited;
+  const unproxied = new Set([upper, lower, host].filter(Boolean));
   const noProxy = unproxied.has("*") ? "*" : [...unproxied].join();
   return {
     ...Object.fromEntries(kept),

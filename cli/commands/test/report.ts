@@ -18,7 +18,8 @@ const WIDTH = 80;
 const REQUESTS_BEFORE = 3;
 const REQUESTS_AFTER = 5;
 const OUTPUT_LINES = 6;
-const MAX_LISTED_TRIALS = 8;
+const MAX_OUTPUT_WIDTH = 150;
+const MAX_LISTED_TRIALS = 50;
 
 const CLIENT_SAW: Readonly<Record<FaultType, string>> = {
   "slow-down": "got a 503",
@@ -56,7 +57,7 @@ export function formatFinding({ verdict, trial, run }: Finding, invocation: Invo
     `\n${title} after ${formatTrial(trial)}\n`,
     formatFault(run, trial),
     "\n",
-    formatFailedRun(run),
+    formatExits(run),
     `\n  Replay it:\n    ${formatReplay(trial, invocation)}\n`,
   ].join("");
 }
@@ -85,9 +86,17 @@ function nameRequest({ operation, ordinal }: LoggedRequest): string {
 function formatRequest(request: LoggedRequest, nameWidth: number): string {
   const { bucket = "", key, isConditional, status = "---", fault } = request;
   const start = `${fault ? ">" : " "} ${status}  ${nameRequest(request).padEnd(nameWidth)}  `;
-  const end = isConditional ? " (conditional)" : "";
+  const notes = [isConditional && "conditional", fault === "late-write" && "late"].filter(Boolean);
+  const end = notes.length > 0 ? ` (${notes.join(", ")})` : "";
   const target = sanitize(key === undefined ? bucket : `${bucket}/${key}`);
-  return `  ${start}${truncate(target, WIDTH - 2 - start.length - end.length)}${end}\n`;
+  return `  ${start}${cutMiddle(target, WIDTH - 2 - start.length - end.length)}${end}\n`;
+}
+
+/** Keys often differ only at their end. */
+function cutMiddle(text: string, width: number): string {
+  if (text.length <= width) return text;
+  const endLength = Math.floor(width / 2);
+  return `${text.slice(0, Math.max(width - endLength - 3, 0))}...${text.slice(-endLength)}`;
 }
 
 function explainFault(
@@ -112,7 +121,7 @@ function explainFault(
   return `The client ${CLIENT_SAW[type]}, and the server ${server}. ${retry}`;
 }
 
-export function formatFailedRun({ command, check }: Run): string {
+export function formatExits({ command, check }: Run): string {
   const parts = [
     command.status === 0
       ? "  The command reported success.\n"
@@ -128,7 +137,7 @@ export function formatFailure(subject: string, { status, isTimedOut, output }: E
   const lines = stripVTControlCharacters(output)
     .split("\n")
     .filter((line) => line.trim() !== "");
-  const tail = lines.slice(-OUTPUT_LINES).map((line) => `    | ${sanitize(line)}\n`);
+  const tail = lines.slice(-OUTPUT_LINES).map((line) => `    | ${truncate(sanitize(line), MAX_OUTPUT_WIDTH)}\n`);
   return `  ${subject} ${result}${tail.length > 0 ? ":" : "."}\n${tail.join("")}`;
 }
 
@@ -178,7 +187,7 @@ function formatConclusion(exploration: Exploration, hasCheck: boolean): string[]
     const text =
       "The command is flaky: a run without a fault failed, so distrust any finding above. " +
       "If it keeps local state, restore that with --reset.";
-    return [formatParagraph(text), formatFailedRun(failedCleanRun)];
+    return [formatParagraph(text), formatExits(failedCleanRun)];
   }
   const lines: string[] = [];
   if (missed.length === triedCount) lines.push("No fault had any effect, so nothing was tested.");

@@ -29,7 +29,7 @@ import { Progress } from "../../output/progress.ts";
 import { wrapHanging } from "../../output/text.ts";
 import type { Flags } from "./flags.ts";
 import {
-  formatFailedRun,
+  formatExits,
   formatFailure,
   formatFault,
   formatFinding,
@@ -141,6 +141,7 @@ async function serve({ cluster, signal }: Session, faults: readonly Trial[]): Pr
 async function runCommand(session: Session, faults: readonly Trial[]): Promise<number> {
   const run = await runOnce(session, faults, runAttached);
   for (const fault of faults) process.stderr.write(formatFault(run, fault));
+  if (faults.length > 0) process.stderr.write(`\n${formatExits(run)}`);
   return run.command.status || (run.check?.status ?? 0);
 }
 
@@ -203,7 +204,7 @@ async function exploreCommand(session: Session): Promise<number> {
 function checkRecorded(run: Run): void {
   if (judge(run) !== "passed") {
     const problem = "nothing to explore, because the run without faults does not pass";
-    throw failure(`${problem}\n${formatFailedRun(run)}`);
+    throw failure(`${problem}\n${formatExits(run)}`);
   }
   if (run.requests.length > MAX_EXPLORED_REQUESTS)
     throw failure(

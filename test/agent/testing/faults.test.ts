@@ -162,7 +162,7 @@ test("a seed determines which requests fail", async () => {
   const run = async (seed: number) => {
     const fault = inject({ type: "slow-down", rate: 0.25, seed });
     const failed = await listFailedPuts(Array.from({ length: 40 }, (_, at) => `key-${at}`));
-    fault.remove();
+    await fault.remove();
     expect(Math.abs(fault.count - 10)).toBeLessThan(6);
     return failed;
   };
