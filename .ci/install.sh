@@ -131,3 +131,11 @@ unpack_guest_kernel() {
   (cd "$SCRATCH" && apt-get download "$package")
   dpkg --extract "$SCRATCH"/*.deb "$KELP_GUEST_KERNEL"
 }
+
+# The Python packages and the Go programs of test/interop/explore.
+install_explored_programs() {
+  export KELP_EXPLORE_TOOLS=$SCRATCH/explore
+  python3 -m venv "$KELP_EXPLORE_TOOLS"
+  "$KELP_EXPLORE_TOOLS/bin/pip" install --quiet boto3==1.45.16 pytest==9.2.0
+  go build -C test/interop/explore -o "$KELP_EXPLORE_TOOLS/bin/" ./append ./checkpoint
+}

@@ -182,6 +182,12 @@ stage_miniogo() {
   run_tests "$@"
 }
 
+stage_explore() {
+  install_debian_packages system
+  install_explored_programs
+  run_tests "$@"
+}
+
 stage_benchmarks() {
   install_debian_packages system zookeeper tools swift s3-clients nbd-clients disk-model
   if [[ $* == *bench/hosts* ]]; then install_minio; fi

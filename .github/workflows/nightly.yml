@@ -12,8 +12,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [applications, benchmarks, browser, chaos, cloud, damage, drills, failover, fuzz, interop, java,
-          locks, long, mutants, packages, power, soak, story, upgrade, vm, workflows, zookeeper]
+        stage: [applications, benchmarks, browser, chaos, cloud, damage, drills, explore, failover, fuzz, interop,
+          java, locks, long, mutants, packages, power, soak, story, upgrade, vm, workflows, zookeeper]
     uses: ./.github/workflows/run.yml
     with:
       arguments: ${{ matrix.stage }}

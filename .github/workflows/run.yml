@@ -24,6 +24,12 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         if: inputs.arguments != ''
         with: { init-shell: none }
+      - uses: actions/setup-go@v6
+        if: contains(inputs.arguments, 'explore')
+        with: { go-version-file: test/interop/explore/go.mod, cache: false }
+      - uses: actions/setup-python@v6
+        if: contains(inputs.arguments, 'explore')
+        with: { python-version: "3.15" }
       - run: git config --global safe.directory '*'
       - run: echo "$ARGUMENTS" | xargs .ci/run
         env:

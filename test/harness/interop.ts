@@ -32,8 +32,8 @@ export type InteropTool = {
       readonly mavenProject: string;
     }
   | {
-      /** A Go module, from which .ci/run must build the program. */
-      readonly goModule: string;
+      /** The stage of .ci/run that builds the program. */
+      readonly stage: string;
     }
 );
 
@@ -108,12 +108,9 @@ function installHints(tool: InteropTool): { readonly install: string; readonly c
       ciEntry: `${tool.mavenProject} to the Maven projects in .ci/install.sh`,
     };
   }
-  if ("goModule" in tool) {
-    const { goModule } = tool;
-    return {
-      install: `run the stage of .ci/run that builds ${goModule}`,
-      ciEntry: `${goModule} to the Go modules in .ci/install.sh`,
-    };
+  if ("stage" in tool) {
+    const { stage } = tool;
+    return { install: `run .ci/run ${stage}`, ciEntry: `it to stage_${stage} in .ci/stages.sh` };
   }
   const { debianPackage } = tool;
   return {

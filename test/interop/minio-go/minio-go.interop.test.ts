@@ -8,7 +8,7 @@ import { ApplicationCluster } from "../applications/application-cluster.ts";
 import { readTable } from "../s3-tests/outcomes.ts";
 
 const { KELP_MINIO_GO_TESTS = "/usr/local/bin/minio-go-tests" } = process.env;
-const withSuite = interopTool({ command: KELP_MINIO_GO_TESTS, goModule: "minio-go" });
+const withSuite = interopTool({ command: KELP_MINIO_GO_TESTS, stage: "miniogo" });
 
 /** From best to worst. The suite reports NA if the server responds with NotImplemented. */
 const STATUSES = ["PASS", "NA", "FAIL"];
