@@ -1,6 +1,7 @@
 /** Reruns a command with one fault at a time, and confirms each failure before it is reported. */
-import type { LoggedRequest } from "../fault-types.ts";
+
 import type { Exit } from "../child.ts";
+import type { LoggedRequest } from "../fault-types.ts";
 import { planTrials, type Trial } from "./trials.ts";
 
 /** One run of the command on a reset cluster, followed by the check. */

@@ -137,7 +137,9 @@ export function formatFailure(subject: string, { status, isTimedOut, output }: E
   const lines = stripVTControlCharacters(output)
     .split("\n")
     .filter((line) => line.trim() !== "");
-  const tail = lines.slice(-OUTPUT_LINES).map((line) => `    | ${truncate(sanitize(line), MAX_OUTPUT_WIDTH)}\n`);
+  const tail = lines
+    .slice(-OUTPUT_LINES)
+    .map((line) => `    | ${truncate(sanitize(line), MAX_OUTPUT_WIDTH)}\n`);
   return `  ${subject} ${result}${tail.length > 0 ? ":" : "."}\n${tail.join("")}`;
 }
 
