@@ -40,7 +40,8 @@ export function readLocation(body: Buffer | undefined): string | undefined {
 
 /** Returns undefined for anonymous requests and Signature Version 2. */
 function readSigningRegion({ headers, route }: Facts): string | undefined {
-  const inHeader = /Credential=([^,\s]+)/.exec(headers["authorization"] ?? "")?.[1];
+  const { authorization = "" } = headers;
+  const inHeader = /Credential=([^,\s]+)/.exec(authorization)?.[1];
   return (inHeader ?? route.query.get("X-Amz-Credential"))?.split("/").at(-3);
 }
 
