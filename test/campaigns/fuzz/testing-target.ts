@@ -93,8 +93,8 @@ function createControlRequest(prng: Prng, connection: HttpConnection): FuzzReque
   const headers = [...draft.headers, ["authorization", authorization] as const];
   const request = sign(prng, { ...draft, headers }, "anonymous", { ...KEYS, nowMs: 0 });
   const wire = frame(prng, request);
-  const { authorization } = request.headers;
-  const mustRefuse = draft.path.startsWith("/_kelp/") && authorization !== BEARER;
+  const { authorization: sent } = request.headers;
+  const mustRefuse = draft.path.startsWith("/_kelp/") && sent !== BEARER;
   const send = async () => {
     const outcome = await connection.send(wire);
     if (mustRefuse && outcome.isSuccess) throw new Error("accepted without the secret");
