@@ -49,8 +49,9 @@ export async function ensureBucket(
   buckets: Buckets,
   { id: owner, tenant, bucketsMax }: User,
   { name, policy }: PresetBucket,
+  otherSettings: readonly (readonly [BucketSetting, Uint8Array])[] = [],
 ): Promise<void> {
-  const settings = new Map<BucketSetting, Uint8Array>();
+  const settings = new Map(otherSettings);
   settings.set("acl", encode(storedAcl, privateAcl(owner)));
   if (policy !== undefined) settings.set("policy", utf8(policy));
   await buckets.get({ tenant, name }).catch((error: unknown) => {

@@ -9,7 +9,9 @@ import {
 } from "../../gateway/s3/handlers/stored-settings.ts";
 import { locationXml } from "../../gateway/s3/protocol/bucket-xml.ts";
 import { isServiceError } from "../../gateway/service-error.ts";
+import type { BucketSetting } from "../../gateway/store/bucket-record.ts";
 import type { SwiftGateway } from "../../gateway/swift/gateway.ts";
+import type { PresetBucket } from "../local/presets.ts";
 import { findRefusal, readLocation, toRegion } from "./amazon-rules.ts";
 import { type Exchange, holdReply, peekBody, type Reply, sendReply, xmlReply } from "./exchange.ts";
 import { retryDespiteClients } from "./reset.ts";
@@ -18,13 +20,18 @@ const MAX_DOCUMENT_BYTES = 256 << 10;
 const REGION_HEADER = "x-amz-bucket-region";
 const INSPECTED_BODIES: readonly string[] = ["CreateBucket", "PutBucketPolicy"];
 
-const ACLS_DISABLED = encode(storedOwnership, "BucketOwnerEnforced");
-const PUBLIC_ACCESS_BLOCKED = encode(storedPublicAccessBlock, {
-  blockPublicAcls: true,
-  ignorePublicAcls: true,
-  blockPublicPolicy: true,
-  restrictPublicBuckets: true,
-});
+type Setting = readonly [BucketSetting, Uint8Array];
+
+const ACLS_DISABLED: Setting = ["ownership", encode(storedOwnership, "BucketOwnerEnforced")];
+const PUBLIC_ACCESS_BLOCKED: Setting = [
+  "publicAccessBlock",
+  encode(storedPublicAccessBlock, {
+    blockPublicAcls: true,
+    ignorePublicAcls: true,
+    blockPublicPolicy: true,
+    restrictPublicBuckets: true,
+  }),
+];
 
 export class AmazonLayer {
   readonly #gateway: SwiftGateway;
@@ -49,7 +56,7 @@ export class AmazonLayer {
       holdReply(exchange, async (reply) => (reply.status < 300 ? await change(reply) : reply));
     if (operation === "CreateBucket" && !(await hasBucket(this.#gateway, bucket))) {
       onSuccess(async (reply) => {
-        await this.adopt(bucket, toRegion(readLocation(body) ?? this.#gateway.region));
+        await this.#adopt(bucket, toRegion(readLocation(body) ?? this.#gateway.region));
         return reply;
       });
     } else if (operation === "DeleteBucket") {
@@ -70,23 +77,28 @@ export class AmazonLayer {
     return findRefusal({ headers, route, body, bucketRegion });
   }
 
-  /** Gives a new bucket its region and Amazon's defaults. A bucket with a policy stays public. */
-  async adopt(name: string, region: string): Promise<void> {
-    const { buckets } = this.#gateway;
-    const load = () => buckets.getCurrent({ tenant: "", name });
-    this.#regions.set(name, region);
-    await retryDespiteClients(async () => {
-      if (!(await hasBucket(this.#gateway, name))) return void this.#regions.delete(name);
-      const { settings } = await load();
-      if (!settings.has("ownership")) await buckets.set(await load(), "ownership", ACLS_DISABLED);
-      if (!settings.has("policy"))
-        await buckets.set(await load(), "publicAccessBlock", PUBLIC_ACCESS_BLOCKED);
-    });
+  /** Registers a preset bucket, and returns the settings to create it with. A policy stays public. */
+  preparePreset({ name, policy }: PresetBucket): readonly Setting[] {
+    this.#regions.set(name, this.#gateway.region);
+    return policy === undefined ? [ACLS_DISABLED, PUBLIC_ACCESS_BLOCKED] : [ACLS_DISABLED];
   }
 
   /** Call when all buckets have been removed. */
   forgetBuckets(): void {
     this.#regions.clear();
+  }
+
+  /** Gives a bucket that a client has just created its region and Amazon's defaults. */
+  async #adopt(name: string, region: string): Promise<void> {
+    const { buckets } = this.#gateway;
+    this.#regions.set(name, region);
+    await retryDespiteClients(async () => {
+      if (!(await hasBucket(this.#gateway, name))) return void this.#regions.delete(name);
+      for (const [setting, value] of [ACLS_DISABLED, PUBLIC_ACCESS_BLOCKED]) {
+        const bucket = await buckets.getCurrent({ tenant: "", name });
+        if (!bucket.settings.has(setting)) await buckets.set(bucket, setting, value);
+      }
+    });
   }
 }
 

@@ -6,7 +6,7 @@ import { listLocalVersions } from "../../gateway/replication/local-source.ts";
 import { parseVersionId } from "../../gateway/s3/protocol/names.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
 import type { Bucket, Buckets } from "../../gateway/store/buckets.ts";
-import { collectUnpinned, maintainShards } from "../../gateway/store/collector.ts";
+import { collectUnpinned } from "../../gateway/store/collector.ts";
 import { toServiceError } from "../../gateway/store/operation.ts";
 import { NO_SETTINGS } from "../../gateway/swift/settings.ts";
 
@@ -23,7 +23,6 @@ export async function eraseAccount(
       await eraseBucket(buckets, await buckets.getCurrent(name));
   });
   // Free the memory now. The grace period only protects reads, and their test has ended.
-  await maintainShards(collector, new AbortController().signal);
   await collectUnpinned(collector, async () => new Set());
 }
 

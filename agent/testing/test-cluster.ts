@@ -148,8 +148,7 @@ async function loadInitialData(
   for (const bucket of data.buckets) {
     await retryDespiteClients(async () => {
       if (await hasBucket(gateway, bucket.name)) return;
-      await ensureBucket(gateway.buckets, user.user, bucket);
-      await front.amazon?.adopt(bucket.name, gateway.region);
+      await ensureBucket(gateway.buckets, user.user, bucket, front.amazon?.preparePreset(bucket));
     });
   }
   await uploadFixtures(target, data);
