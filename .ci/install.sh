@@ -52,7 +52,7 @@ install_zookeeper_clients() {
   [[ -d $KELP_ZOOKEEPER_CLIENTS/node_modules/zookeeper ]] && return
   mkdir -p "$KELP_ZOOKEEPER_CLIENTS"
   npm install --prefix "$KELP_ZOOKEEPER_CLIENTS" --no-audit --no-fund \
-    node-zookeeper-client@1.1.3 zookeeper@7.3.0
+    node-zookeeper-client@1.1.3 zookeeper@7.4.2
 }
 
 # Kubernetes and Helm for test/deploy. Debian does not package them.
