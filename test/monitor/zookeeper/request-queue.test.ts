@@ -195,9 +195,9 @@ test("a closed client is removed from the throttled readers", () => {
   expect([fixture.server.throttledReaders.size, fixture.server.outstanding]).toEqual([0, 0]);
 });
 
-test("every operation of Kelp's client has a route", () => {
+test("every operation has a route, except check, which the client sends only in a multi", () => {
   const unrouted = Object.entries(OPERATIONS).filter(([, { code }]) => routeOf(code) === undefined);
-  expect(unrouted).toEqual([]);
+  expect(unrouted.map(([name]) => name)).toEqual(["check"]);
 });
 
 test.each([

@@ -41,10 +41,17 @@ test("a ping is answered with xid -2, whatever its own xid", () => {
   expect(client.take()).toEqual(["xid=-2 error=0", "xid=8 error=0", "xid=-2 error=0"]);
 });
 
+test("a check outside a multi is unimplemented, as in ZooKeeper 3.9", () => {
+  const { fixture, client } = withClient();
+  client.send(rawPacket(1, OPCODES.check, new Uint8Array(1)));
+  fixture.commit();
+  expect(client.take()).toEqual([`xid=1 error=${ERRORS.UNIMPLEMENTED}`]);
+});
+
 test("malformed writes fail through the log, as in ZooKeeper", () => {
   const { fixture, client } = withClient();
   const before = fixture.zxid;
-  const writes = [1, 2, 5, 7, 13, 14, 15, 19, 21];
+  const writes = [1, 2, 5, 7, 14, 15, 19, 21];
   client.send(...writes.map((op) => rawPacket(op, op, new Uint8Array(1))));
   fixture.commit();
   expect(client.take()).toEqual(writes.map((op) => `xid=${op} error=${ERRORS.MARSHALLINGERROR}`));
