@@ -25,7 +25,7 @@ export interface Win {
 /** Checks that each key has one version and one winner. `race` returns the wins in key order. */
 export async function checkRace(race: (cluster: Cluster) => Promise<readonly Win[]>) {
   const Bucket = RACE.bucket;
-  const cluster = await startCluster();
+  const cluster = await startCluster({ behavior: "kelp" });
   onTestFinished(() => cluster.stop());
   const s3 = connectSdk(cluster, RACE.maxAttempts);
   onTestFinished(() => s3.destroy());

@@ -157,7 +157,7 @@ describe("a running monitor", () => {
     const client = new ZooKeeperClient({ servers, network: tcpNetwork, clock: realClock, seed: 1 });
     await client.create("/node");
     const srvr = (await fourLetterWord(port, "srvr")).split("\n");
-    expect(srvr[0]).toMatch(/^Zookeeper version: 3\.8\.0-kelp-1\.2\.3, /);
+    expect(srvr[0]).toMatch(/^Zookeeper version: 3\.9\.7-kelp-1\.2\.3, /);
     expect(srvr).toEqual(expect.arrayContaining(["Mode: standalone", "Node count: 6"]));
     const [ready, metrics] = await Promise.all(
       ["readyz", "metrics"].map((page) => fetch(`http://127.0.0.1:${http}/${page}`)),

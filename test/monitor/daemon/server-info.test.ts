@@ -51,7 +51,7 @@ describe("server info", () => {
 
   test("starts the version with the emulated ZooKeeper version", () => {
     expect(createCollector(new CoreFixture([1]).state).collect()).toMatchObject({
-      version: expect.stringMatching(/^3\.8\.0-kelp-1\.2\.3, built on /),
+      version: expect.stringMatching(/^3\.9\.7-kelp-1\.2\.3, built on /),
       memberId: 1,
       maxOpenFiles: 1_024,
       rejectedCount: 7,
