@@ -205,7 +205,7 @@ describe("an online restore", () => {
 
   test("replaces one subtree, with its ACLs", async () => {
     const { client, restore, expected } = await startWithBackup();
-    for (const name of ["session", "hidden", "empty"]) await client.delete(`/app/${name}`);
+    for (const name of ["session", "lock", "empty"]) await client.delete(`/app/${name}`);
     const changed = await client.setData("/app/private/key", Buffer.from("changed"));
     await client.setAcl("/app/private", OPEN_ACL);
     await ensurePath(client, "/app/session/new");
