@@ -1,4 +1,4 @@
-/** An S3 request on its way to the gateway, and the ways to inspect it and change its response. */
+/** Helpers that read the body of an S3 request, and replace or delay its response. */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { Readable } from "node:stream";
 import { encodeXml, fieldsXml, type XmlNode } from "../../client/s3/protocol/xml-writer.ts";
