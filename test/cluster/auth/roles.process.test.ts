@@ -166,19 +166,25 @@ describe("znodes", () => {
     return new MultiTransaction((ops) => client.multi(ops)).create(path).delete(path).commit();
   }
 
-  test.each(Object.entries(ACCESS))("access to /kelp/%s", async (name, access) => {
-    const [readers, writers, creators = writers] = access;
-    const path = `/kelp/${name}`;
-    const owner = cluster.owner.client;
-    await ensurePath(owner, path);
-    const { data } = await owner.getData(path);
-    const who = (attempt: (client: ZooKeeperClient) => Promise<unknown>) =>
-      rolesThatCan("NOAUTH", ({ client }) => attempt(client));
-    expect(await who((client) => client.getData(path))).toBe(readers);
-    expect(await who((client) => client.getChildren(path))).toBe(readers);
-    expect(await who((client) => client.setData(path, data))).toBe(writers);
-    expect(await who((client) => createAndDelete(client, path))).toBe(creators);
-    expect(await who((client) => client.setAcl(path, owner.aclFor(path)))).toBe(OWNERS);
+  describe("of /kelp", () => {
+    // A controller would create or delete /kelp/idle during its test.
+    beforeAll(() => cluster.stopController());
+    afterAll(() => cluster.startController());
+
+    test.each(Object.entries(ACCESS))("access to /kelp/%s", async (name, access) => {
+      const [readers, writers, creators = writers] = access;
+      const path = `/kelp/${name}`;
+      const owner = cluster.owner.client;
+      await ensurePath(owner, path);
+      const { data } = await owner.getData(path);
+      const who = (attempt: (client: ZooKeeperClient) => Promise<unknown>) =>
+        rolesThatCan("NOAUTH", ({ client }) => attempt(client));
+      expect(await who((client) => client.getData(path))).toBe(readers);
+      expect(await who((client) => client.getChildren(path))).toBe(readers);
+      expect(await who((client) => client.setData(path, data))).toBe(writers);
+      expect(await who((client) => createAndDelete(client, path))).toBe(creators);
+      expect(await who((client) => client.setAcl(path, owner.aclFor(path)))).toBe(OWNERS);
+    });
   });
 
   test.each(paths.SERVICE_ROLES)("only the %s role can write its damage list", async (role) => {

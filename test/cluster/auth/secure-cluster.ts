@@ -71,6 +71,7 @@ export class SecureCluster {
   readonly #machine: Machine;
   readonly #mode: TlsSettings["mode"];
   readonly #shutdowns: Shutdown[] = [];
+  #controllerShutdown: Shutdown | undefined;
   #layout: Layout | undefined;
   readonly #stores: MemoryStore[] = [];
 
@@ -96,7 +97,16 @@ export class SecureCluster {
     await this.#startMonitors(monitors);
     this.owner = await this.connect("key");
     await initCluster(this.owner.client, { id: randomUUID(), wallMs: Date.now() });
+    await this.startController();
+  }
+
+  async stopController(): Promise<void> {
+    await this.#controllerShutdown?.close();
+  }
+
+  async startController(): Promise<void> {
     const daemon = await this.#daemonOptions("key");
+    this.#controllerShutdown = daemon.shutdown;
     this.controller = await runController({ ...daemon, name: "a", listen: ANY_PORT });
     await waitFor("the controller is active", () => this.controller.controller.isLeading);
   }
