@@ -1,33 +1,46 @@
 /** The globals of Node that the daemons use. Import this module first. */
 import { Buffer } from "buffer/index.js";
 
+/** A message costs more than most events of the simulator, so one message runs many callbacks. */
+const CALLBACKS_PER_MESSAGE = 128;
+
 const immediates: (() => void)[] = [];
-let nextImmediate = 0;
 const ticks: (() => void)[] = [];
 const { port1: receiver, port2: sender } = new MessageChannel();
+let isPosted = false;
 
 /**
- * Each message is a task, so the microtasks run between two of them. The callbacks of `nextTick`
- * run after those microtasks and before the next immediate. Node does the same for a call from a
+ * A browser runs the microtasks after each listener of an event. The callbacks of `nextTick` run
+ * after those microtasks and before the next immediate. Node does the same for a call from a
  * microtask, which is the daemons' only use (`afterMicrotasks`). Another order gives another run.
  */
-receiver.onmessage = () => {
-  if (ticks.length > 0) {
-    for (let tick = ticks.shift(); tick !== undefined; tick = ticks.shift()) tick();
-    return;
-  }
-  const immediate = immediates[nextImmediate++];
-  if (nextImmediate >= immediates.length) immediates.length = nextImmediate = 0;
-  immediate?.();
-};
+function runNextCallback(): void {
+  if (ticks.length === 0) immediates.shift()?.();
+  else for (let tick = ticks.shift(); tick !== undefined; tick = ticks.shift()) tick();
+}
 
-function setImmediate(callback: () => void): void {
-  immediates.push(callback);
+function postIfPending(): void {
+  if (isPosted || immediates.length + ticks.length === 0) return;
+  isPosted = true;
   sender.postMessage(undefined);
 }
 
+for (let count = 0; count < CALLBACKS_PER_MESSAGE; count++)
+  receiver.addEventListener("message", () => runNextCallback());
+receiver.addEventListener("message", () => {
+  isPosted = false;
+  postIfPending();
+});
+receiver.start();
+
+function setImmediate(callback: () => void): void {
+  immediates.push(callback);
+  postIfPending();
+}
+
 function nextTick(callback: () => void): void {
-  if (ticks.push(callback) === 1) sender.postMessage(undefined);
+  ticks.push(callback);
+  postIfPending();
 }
 
 // Node's methods also accept a plain Uint8Array.
