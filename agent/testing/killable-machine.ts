@@ -145,6 +145,8 @@ class TrackedStream implements ByteStream {
   }
 
   destroy(): void {
+    // A stream that was never started has no handler to report the close to.
+    this.#onClose();
     this.#stream.destroy();
   }
 }

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { KillableMachine } from "../../../agent/testing/killable-machine.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { type ByteStream, isConnectionRefused } from "../../../cluster/net/stream.ts";
@@ -47,6 +47,16 @@ test("kill closes connections and listeners", async () => {
   const attempt = REAL_MACHINE.network.connect(listener.address, NEVER);
   expect(await attempt.then(() => false, isConnectionRefused)).toBe(true);
   await expect(machine.network.connect(listener.address, NEVER)).rejects.toThrow("was killed");
+});
+
+test("forgets a stream that is destroyed before it is started", async () => {
+  const destroy = vi.fn();
+  const connect = async () => ({ destroy }) as unknown as ByteStream;
+  const network = { ...REAL_MACHINE.network, connect };
+  const probing = new KillableMachine({ ...REAL_MACHINE, network });
+  (await probing.network.connect(ANY_PORT, NEVER)).destroy();
+  await probing.kill();
+  expect(destroy).toHaveBeenCalledOnce();
 });
 
 test("no timer fires after kill", async () => {
