@@ -100,7 +100,9 @@ function describeObstacle({ health, pgStates }: ClusterStatus): Statement[] {
 
 function describeCopying({ copiedBytes, remainingBytes, copyingMs }: EpisodeReport): string {
   const rate = copyingMs < 1_000 ? "" : ` at ${formatBytes((1_000 * copiedBytes) / copyingMs)}/s`;
-  return `${formatBytes(copiedBytes)} copied${rate}, ${formatBytes(remainingBytes)} to go`;
+  // PGs can be unclean without a byte to copy, for example while they peer.
+  const rest = remainingBytes === 0 ? "" : `, ${formatBytes(Math.ceil(remainingBytes))} to go`;
+  return `${formatBytes(copiedBytes)} copied${rate}${rest}`;
 }
 
 /** Returns one statement for each obstacle, and one for the next mark-out. */

@@ -18,6 +18,14 @@ import {
   sampleTracker,
   type Tracker,
 } from "./progress-tracker.ts";
+import {
+  type Amount,
+  addCopies,
+  createWork,
+  divideWork,
+  samplePending,
+  type Work,
+} from "./progress-work.ts";
 
 /** An episode stays open this long after all PGs are clean, because more work may be reported. */
 export const FINISH_DELAY_MS = 5_000;
@@ -44,8 +52,7 @@ interface Episode {
   causes: readonly string[];
   /** Undefined if the episode began unobserved, for example under another controller. */
   origin: Origin | undefined;
-  copied: { objects: number; bytes: number };
-  remaining: { objects: number; bytes: number };
+  readonly work: Work;
   minimumBytes: number | undefined;
   copyingMs: number;
   /** The time of the last cause or progress. */
@@ -95,8 +102,7 @@ export function syncProgress(
 
 export function recordCopies({ current }: Progress, stat: OsdStat, nowMs: number): void {
   if (current === undefined || stat.recoveredObjects + stat.recoveredBytes === 0) return;
-  current.copied.objects += stat.recoveredObjects;
-  current.copied.bytes += stat.recoveredBytes;
+  addCopies(current.work, { objects: stat.recoveredObjects, bytes: stat.recoveredBytes }, nowMs);
   current.advancedAtMs = nowMs;
 }
 
@@ -133,8 +139,7 @@ function openEpisode(progress: Progress, origin: Origin | undefined, nowMs: numb
     tracker: createTracker(nowMs),
     causes: [],
     origin,
-    copied: { objects: 0, bytes: 0 },
-    remaining: { objects: 0, bytes: 0 },
+    work: createWork(),
     minimumBytes: undefined,
     copyingMs: 0,
     advancedAtMs: nowMs,
@@ -147,12 +152,13 @@ function updateEpisode(episode: Episode, stats: PgStatsTable, map: OsdMap, nowMs
   const { tracker, origin } = episode;
   const hasTransfers = [...stats.pools.values()].some(({ transfers }) => transfers.size > 0);
   if (hasTransfers) episode.copyingMs += nowMs - tracker.sampledAtMs;
-  episode.remaining = sumRemaining(stats, map);
-  const work = episode.remaining.bytes + episode.remaining.objects * OBJECT_COST_BYTES;
+  const pending = sumPending(stats, map);
+  samplePending(episode.work, pending, nowMs);
+  const cost = pending.bytes + pending.objects * OBJECT_COST_BYTES;
   // Until recovery starts, only clients change the amount of work.
-  if (episode.copyingMs === 0) tracker.remaining = work;
-  if (work < tracker.remaining) episode.advancedAtMs = nowMs;
-  sampleTracker(tracker, work, nowMs);
+  if (episode.copyingMs === 0) tracker.remaining = cost;
+  if (cost < tracker.remaining) episode.advancedAtMs = nowMs;
+  sampleTracker(tracker, cost, nowMs);
   if (!isClean(stats)) episode.cleanAtMs = undefined;
   else if (episode.cleanAtMs === undefined || episode.cleanAtMs < episode.advancedAtMs) {
     episode.cleanAtMs = nowMs;
@@ -168,8 +174,8 @@ function closeEpisode(progress: Progress, episode: Episode): void {
   progress.unlogged.push(episode);
 }
 
-function hasWork({ copied, tracker }: Episode): boolean {
-  return copied.objects + tracker.done + tracker.remaining > 0;
+function hasWork({ work, tracker }: Episode): boolean {
+  return work.copied.objects + tracker.done + tracker.remaining > 0;
 }
 
 function isClean({ pools, cache }: PgStatsTable): boolean {
@@ -181,7 +187,7 @@ function isClean({ pools, cache }: PgStatsTable): boolean {
 }
 
 /** Assumes that the missing objects of a PG have its average size. */
-function sumRemaining({ pools }: PgStatsTable, map: OsdMap): Episode["remaining"] {
+function sumPending({ pools }: PgStatsTable, map: OsdMap): Amount {
   const sum = { objects: 0, bytes: 0 };
   for (const { pool, pgNum, pendingCopies, columns } of pools.values()) {
     const share = fragmentShare(map, pool);
@@ -234,13 +240,14 @@ function sumByOsd({ mapped, size }: Mappings, pgBytes: Float64Array) {
 }
 
 /** Returns the fraction of the bytes that is copied, or of the objects if all are empty. */
-function computeFraction({ copied, remaining }: Episode): number {
+function computeFraction(copied: Amount, remaining: Amount): number {
   const unit = copied.bytes + remaining.bytes > 0 ? "bytes" : "objects";
-  return copied[unit] / (copied[unit] + remaining[unit] || 1);
+  return copied[unit] / (copied[unit] + remaining[unit]);
 }
 
 function reportEpisode(episode: Episode, nowMs: number): EpisodeReport {
-  const { copied, remaining, copyingMs, cleanAtMs } = episode;
+  const { work, copyingMs, cleanAtMs } = episode;
+  const { done: copied, remaining } = divideWork(work, cleanAtMs !== undefined);
   const ago = (thenMs: number): number => Math.max(0, Math.round(nowMs - thenMs));
   return {
     event: {
@@ -254,7 +261,10 @@ function reportEpisode(episode: Episode, nowMs: number): EpisodeReport {
       grown: 0,
       perSecond: copyingMs === 0 ? 0 : (1_000 * copied.objects) / copyingMs,
       ...(cleanAtMs === undefined
-        ? { fraction: computeFraction(episode), etaMs: estimateTimeLeftMs(episode.tracker) }
+        ? {
+            fraction: computeFraction(copied, remaining),
+            etaMs: estimateTimeLeftMs(episode.tracker),
+          }
         : { fraction: 1 }),
     },
     copiedBytes: copied.bytes,

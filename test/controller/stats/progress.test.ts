@@ -33,6 +33,7 @@ import {
   STALL_MS,
   sampleTracker,
 } from "../../../controller/stats/progress-tracker.ts";
+import { MAX_OVERLAP_MS } from "../../../controller/stats/progress-work.ts";
 import {
   fullReports,
   type GivenStat,
@@ -102,19 +103,19 @@ describe("an episode", () => {
     advance({ ...recovering(10), transfers: [] }, 20_000);
     publish(withOut(map, 1));
     for (const left of [9, 8, 7, 6]) {
-      copy(40 * MIB);
+      copy(16 * MIB);
       advance(recovering(left));
     }
     expect(latest()).toMatchObject({
-      event: { fraction: 160 / (160 + 96), etaMs: 6_000 },
-      copiedBytes: 160 * MIB,
+      event: { fraction: 64 / (64 + 96), etaMs: 6_000 },
+      copiedBytes: 64 * MIB,
       remainingBytes: 96 * MIB,
     });
     expect(advance()).toEqual([]);
     expect(advance({}, FINISH_DELAY_MS)).toMatchObject([
       {
         event: { startedAgoMs: 30_000, finishedAgoMs: 5_000 },
-        copiedBytes: 160 * MIB,
+        copiedBytes: 64 * MIB,
         minimumBytes: BYTES_ON_OSD_1,
         copyingMs: 4_000,
       },
@@ -190,6 +191,71 @@ describe("an episode", () => {
     expect(listEpisodes(progress, nowMs)).toHaveLength(MAX_FINISHED_EPISODES);
     advance({}, FINISHED_KEPT_MS);
     expect(latest()).toBeUndefined();
+  });
+});
+
+describe("the copied and the remaining work", () => {
+  /** Each PG copies `count` of its objects, which have 1 MiB each. */
+  const copyPerPg = (count: number) => {
+    const recoveredObjects = count * PG_COUNT;
+    const stat = osdStat({ recoveredObjects, recoveredBytes: recoveredObjects * MIB });
+    recordCopies(progress, stat, nowMs);
+  };
+  const expectPerPg = (done: number, total: number) =>
+    expect(latest()).toMatchObject({
+      event: { done: done * PG_COUNT, total: total * PG_COUNT, fraction: done / total },
+      copiedBytes: done * PG_COUNT * MIB,
+      remainingBytes: (total - done) * PG_COUNT * MIB,
+    });
+  beforeEach(() => {
+    publish(withOut(map, 1));
+    advance(recovering(10));
+  });
+
+  test("add up to the same total while the PG statistics lag", () => {
+    copyPerPg(4);
+    expectPerPg(4, 10);
+    for (const stat of [recovering(10), PEERING, recovering(8), recovering(6)]) {
+      advance(stat);
+      expectPerPg(4, 10);
+    }
+  });
+
+  test("grow at once after a second failure", () => {
+    copyPerPg(4);
+    advance(recovering(6));
+    copyPerPg(2);
+    publish(withOut(map, 2));
+    advance(recovering(11));
+    expectPerPg(6, 15);
+  });
+
+  test("grow if clients add work as fast as it is done", () => {
+    const seconds = 60;
+    for (let second = 0; second < seconds; second++) {
+      copyPerPg(1);
+      advance(recovering(10));
+    }
+    expect(latest()?.remainingBytes).toBeGreaterThanOrEqual(5 * PG_COUNT * MIB);
+    advance(recovering(10), MAX_OVERLAP_MS);
+    expectPerPg(seconds, seconds + 10);
+  });
+
+  test("shrink if an OSD returns with its data", () => {
+    advance(recovering(2));
+    expectPerPg(0, 2);
+    copyPerPg(1);
+    expectPerPg(1, 2);
+  });
+
+  test("leave one object until all PGs are clean", () => {
+    copyPerPg(10);
+    for (const stat of [PEERING, recovering(0)]) {
+      advance(stat);
+      expectPerPg(10 - 1 / PG_COUNT, 10);
+    }
+    advance();
+    expectPerPg(10, 10);
   });
 });
 

@@ -315,6 +315,14 @@ describe("kelp watch at 80x24", () => {
     expect(draw(withActivity({ episode: undefined }))).toMatch(/39%.* 31s/);
   });
 
+  test("never shows zero bytes to go while PGs are not clean", () => {
+    for (const remainingBytes of [0, 0.01]) {
+      const text = draw(withActivity({ episode: { ...EPISODE, remainingBytes } }));
+      expect(text).toContain("240 MiB copied");
+      expect(text).not.toMatch(/\b0 B to go/);
+    }
+  });
+
   test("ends with the duration, and the bytes copied against the minimum", () => {
     const episode = { ...EPISODE, event: event({ finishedAgoMs: 2_000 }), minimumBytes: 200 * MIB };
     expect(draw({ ...withActivity({ episode }), status: QUIET })).toMatch(
