@@ -6,7 +6,7 @@ import type { Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import type { HostView, SessionView } from "../../admin/view/schemas.ts";
 import type { PgMapping } from "../../cli/commands/pg/pg-mapping.ts";
-import type { HealthReport, OsdDf } from "../../cluster/message/query.ts";
+import type { ClusterStatus, HealthReport, OsdDf } from "../../cluster/message/query.ts";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, rewriteSession, useBrowser } from "./browser.ts";
 
@@ -20,7 +20,6 @@ describeInBrowser("the dashboard", () => {
 
   test("Overview explains a failing health check, mutes it and logs that", async () => {
     const page = await open("#/overview");
-    await page.getByRole("heading", { name: "Get started" }).waitFor();
     await cluster.kelp("cluster", "flag", "set", "noout");
     const check = page.getByRole("article", { name: "osdmap_flags" });
     await check.getByText("kelp cluster flag unset").waitFor();
@@ -159,6 +158,36 @@ describeInBrowser("the dashboard", () => {
     await page.getByRole("button", { name: "Download", exact: true }).click();
     const downloaded = await buffer(await (await download).createReadStream());
     expect(downloaded.equals(file.buffer)).toBe(true);
+  });
+
+  test("Overview offers the demo after an upload, until the user hides it for this cluster", async () => {
+    await cluster.kelp("bucket", "create", "demo");
+    const page = await open("#/buckets/demo");
+    const file = { name: "big.bin", mimeType: "", buffer: randomBytes(2 << 20) };
+    await page.getByLabel("Upload files").setInputFiles(file);
+    await page.getByText("1 file uploaded").waitFor();
+    const readStatus = () => query<ClusterStatus>("status");
+    await expect.poll(async () => (await readStatus()).storedBytes, POLL).toBeGreaterThan(2 << 20);
+    await page.getByRole("link", { name: "Overview" }).click();
+    const card = page.getByRole("heading", { name: "Get started" });
+    const countAfterReload = async () => {
+      await page.reload();
+      await page.getByRole("region", { name: "Health" }).waitFor();
+      return await card.count();
+    };
+    expect(await countAfterReload()).toBe(1);
+
+    await page.getByRole("button", { name: "Hide these steps" }).click();
+    await card.waitFor({ state: "detached" });
+    expect(await countAfterReload()).toBe(0);
+
+    // Imitate a browser in which the card was hidden for an earlier cluster at the same address.
+    const { clusterId } = await readStatus();
+    await page.evaluate(`for (const [key, value] of Object.entries(localStorage)) {
+      localStorage.removeItem(key);
+      localStorage.setItem(key.replace("${clusterId}", "earlier"), value);
+    }`);
+    expect(await countAfterReload()).toBe(1);
   });
 
   test("Cluster corrupts a replica and shows that scrub repaired it", async () => {

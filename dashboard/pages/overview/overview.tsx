@@ -1,6 +1,6 @@
 import { Bell, BellOff, Shuffle, X, Zap } from "lucide";
 import type { ComponentChildren } from "preact";
-import { useEffect } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { describeIncident, type Incident } from "../../../admin/view/incidents.ts";
 import { describeRebuildLimit } from "../../../admin/view/rebuild-limit.ts";
 import {
@@ -15,7 +15,7 @@ import type { HealthReport } from "../../../cluster/message/query.ts";
 import { isReadOnly, request, session } from "../../client/api.ts";
 import { live, staleness } from "../../client/live.ts";
 import { linkTo } from "../../client/route.ts";
-import { Store, useStore } from "../../client/store.ts";
+import { useStore } from "../../client/store.ts";
 import { useApi, usePolling, useQuery } from "../../client/use-query.ts";
 import { Button, ChangeButton, Copyable, Icon } from "../../ui/controls.tsx";
 import { HEALTH } from "../../ui/health.ts";
@@ -149,29 +149,29 @@ function Ratio({ count, total }: { count: number; total: number }) {
   );
 }
 
-/** A cluster without buckets still stores some metadata, and snapshots of the znode tree. */
-const MAX_EMPTY_BYTES = 1 << 20;
-
-/** Undefined until the first status arrives. */
-const isShown = new Store<boolean | undefined>(undefined);
-
 function GettingStarted() {
-  const storedBytes = useStore(live.status)?.storedBytes;
+  const clusterId = useStore(live.status)?.clusterId;
   const isLocal = useStore(session)?.isLocal;
-  useEffect(() => {
-    if (storedBytes !== undefined) isShown.set(isShown.value ?? storedBytes <= MAX_EMPTY_BYTES);
-  }, [storedBytes]);
-  if (!useStore(isShown) || !isLocal || isReadOnly()) return null;
-  const dismiss = (
-    <Button kind="quiet" icon={X} label="Hide these steps" onClick={() => isShown.set(false)} />
-  );
+  const [hiddenKey, setHiddenKey] = useState<string>();
+  if (clusterId === undefined || !isLocal || isReadOnly()) return null;
+  // Successive local clusters have the same origin, and therefore share the browser's storage.
+  const key = `get-started-hidden:${clusterId}`;
+  if (key === hiddenKey || localStorage.getItem(key) !== null) return null;
+  const hide = (): void => {
+    localStorage.setItem(key, "true");
+    setHiddenKey(key);
+  };
+  const dismiss = <Button kind="quiet" icon={X} label="Hide these steps" onClick={hide} />;
   return (
     <Card title="Get started" actions={dismiss}>
       <ol class="overview-steps">
         <Step title="Store some objects" text="They are spread across the OSDs.">
           <SampleDataButton />
         </Step>
-        <Step title="Lose an OSD" text="Watch its data being rebuilt.">
+        <Step
+          title="Lose an OSD"
+          text="Watch its data being rebuilt. Then add an OSD, and watch the cluster rebalance."
+        >
           <a class="button" href={linkTo("cluster")} onClick={offerKill}>
             <Icon of={Zap} /> Kill an OSD
           </a>
