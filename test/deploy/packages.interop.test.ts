@@ -95,6 +95,8 @@ describe.runIf(KELP_LONG && !checkNamespaceSupport())("as root", TIMEOUT, () => 
       mkdirSync(join(directory, "images"));
       containers = new Containers(join(directory, "images"));
       await containers.buildBase();
+      // The tests' build omits this step of `npm run package`.
+      await run(["npm", "run", "playground"]);
       version = readBuiltVersion();
       await containers.runWithStorage(packageIn(2026, "--base=localhost/base"));
       await shell("tar -xzf out/*.tar.gz; kelp-*/install opt; rm -r kelp-*/");
