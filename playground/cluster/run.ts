@@ -16,6 +16,8 @@ export const MAX_ACTIONS = 200;
 export const SCENE_NAMES = ["loseDisk", "addDisk", "loseMonitor", "compareLayouts"] as const;
 export type SceneName = (typeof SCENE_NAMES)[number];
 const MAX_LINK_LENGTH = 8_000;
+/** An error quotes an invalid host or layout, so this also limits the text that a link can display. */
+const MAX_HARDWARE_LENGTH = 300;
 const MAX_DISK_BYTES = 1e15;
 const MIN_DISK_BYTES = 1e11;
 
@@ -86,9 +88,12 @@ export function parseRun(query: URLSearchParams): Run {
   const run = {
     seed: Number(seed),
     hosts: query.get("hosts")?.split("_") ?? DEFAULT_RUN.hosts,
-    layout: query.get("layout") ?? DEFAULT_RUN.layout,
+    // The plus sign of a typed "3+2" is decoded as a space.
+    layout: query.get("layout")?.replace(" ", "+") ?? DEFAULT_RUN.layout,
     actions: parseActions(query.get("do") ?? ""),
   };
+  if (run.hosts.join().length + run.layout.length > MAX_HARDWARE_LENGTH)
+    throw usageError(`its hosts and layout are longer than ${MAX_HARDWARE_LENGTH} characters`);
   readHardware(run);
   const isMisplaced = ({ type }: Action, index: number) =>
     type === "scene" && (index > 0 || !hasDefaultHardware(run));

@@ -22,11 +22,19 @@ test("a link without parameters is the default run", () => {
   expect(parse("")).toEqual(DEFAULT_RUN);
 });
 
+test("accepts a layout whose plus sign is not escaped", () => {
+  expect(parse("layout=4+2").layout).toBe("4+2");
+});
+
+test.each(["hosts", "layout"])("does not quote a long value of %s", (name) => {
+  expect(() => parse(`${name}=${"x".repeat(5_000)}`)).toThrow(/^.{1,200}$/);
+});
+
 test("the longest run survives its link", () => {
   const action = { tick: 999_999_999, type: "store-replicated", argument: MAX_FILE_BYTES } as const;
   const run: Run = {
     seed: 999_999_999,
-    hosts: new Array(MAX_HOSTS).fill("999999GB,999999GB"),
+    hosts: new Array(MAX_HOSTS).fill("1000000GB,1000000GB"),
     layout: "8+4",
     actions: new Array(MAX_ACTIONS).fill(action),
   };
