@@ -175,6 +175,7 @@ export class Hosts {
   }
 
   listDaemons(host: number): InProcessDaemon[] {
+    this.#requireHost(host);
     const monitors = this.monitors.filter((each) => each.host === host);
     const osds = this.osds.filter((each) => each.host === host);
     return [
@@ -184,6 +185,7 @@ export class Hosts {
   }
 
   setCutOff(host: number, isCutOff: boolean): void {
+    this.#requireHost(host);
     if (isCutOff) this.#cutOff.add(host);
     else this.#cutOff.delete(host);
     this.#applyPartition();
@@ -213,6 +215,10 @@ export class Hosts {
 
   /** The changes that arrive during a sync share the next epoch, as in a real cluster. */
   readonly #syncMonitor = () => sleep(this.clock, MONITOR_SYNC_MS);
+
+  #requireHost(host: number): void {
+    if (host >= this.count) throw usageError(`host ${nameHost(host)} does not exist`);
+  }
 
   #applyPartition(): void {
     const sides: [string[], string[]] = [[...this.#clients], []];

@@ -94,12 +94,12 @@ test("follows a write through the syncs of all its OSDs", async () => {
 });
 
 test("repairs a corrupt replica, and reports actions that are impossible", async () => {
-  const impossible = "0.kill-osd.20_0.fetch.9_0.store-coded.5";
+  const impossible = "0.kill-osd.20_0.kill-host.7_0.cut-host.7_0.fetch.9_0.store-coded.5";
   const { playUntil, notices, errors } = await openPlayer(
     `layout=replicas&do=${impossible}_0.corrupt-osd.3`,
   );
   await playUntil(() => notices.length > 0);
   expect(notices).toEqual([expect.stringContaining("repaired it")]);
-  expect(errors).toHaveLength(3);
+  expect(errors).toHaveLength(5);
   expect((await playUntil(isHealthy)).load.wrong).toBe(0);
 });
