@@ -61,9 +61,10 @@ async function loseDisk(scene: SceneContext): Promise<string[]> {
 
 async function addDisk(scene: SceneContext): Promise<string[]> {
   const { hosts } = scene.cluster.parts;
-  const usedBytes = sumBy(await listPools(scene), (pool) => pool.usedBytes);
   await hosts.addOsd(hosts.count, hosts.requireOsd(0).bytes);
   const { copiedBytes, tookMs } = await waitForRecovery(scene);
+  // Files that the user has stored in the meantime have moved too, so the total must include them.
+  const usedBytes = sumBy(await listPools(scene), (pool) => pool.usedBytes);
   const percent = (ratio: number) => `${Math.round(100 * ratio)}%`;
   return [
     `${formatBytes(copiedBytes)} moved in ${formatDuration(tookMs)}, which is ${percent(copiedBytes / usedBytes)} of the data.`,

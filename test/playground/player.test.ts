@@ -72,6 +72,13 @@ test("ends a scene without a result if the user interferes", async () => {
   expect((await playUntil(() => errors.length > 0)).scene).toBeUndefined();
 });
 
+test("counts a file that is stored during a scene as part of the data", async () => {
+  const { playUntil } = await openPlayer("do=0.scene.1_1.store-replicated.8000000");
+  const { scene } = await playUntil((frame) => frame.scene?.result);
+  const percentMoved = Number(/(\d+)%/.exec(`${scene?.result?.sentences}`)?.[1]);
+  expect(percentMoved).toBeLessThan(25);
+});
+
 test("bounds the copies of files that a link can ask for", async () => {
   const actions = `${"0.store-replicated.8388608_".repeat(5)}${"0.fetch.0_".repeat(4)}0.fetch.0`;
   const { playUntil, errors } = await openPlayer(`hosts=4TB&layout=replicas&do=${actions}`);
