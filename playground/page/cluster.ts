@@ -109,6 +109,8 @@ function openLink(query: URLSearchParams): void {
     open(parseRun(query));
   } catch (error) {
     stop();
+    // The previous run has stopped, so the Back button must start it again.
+    runId = 0;
     failure.set(`This link cannot be played. ${describeError(error)}`);
   }
 }
@@ -129,8 +131,9 @@ function receive(message: WorkerMessage): void {
   else if (message.type === "notice") showToast(message.text, message.isError ? "warning" : "good");
   else if (message.type === "fetched") download(message.file);
   else {
+    const outcome = frame.value === undefined ? "could not start" : "has stopped";
     stop();
-    failure.set(`The cluster has stopped. ${describeError(message.text)}`);
+    failure.set(`The cluster ${outcome}. ${describeError(message.text)}`);
   }
 }
 

@@ -116,5 +116,9 @@ describeInBrowser("the playground", () => {
     await button(page, "Kill osd.6").waitFor();
     await page.goBack();
     await page.getByText("4 of 4 up").waitFor();
+    await page.evaluate('location.hash = "#/?seed=x"');
+    await page.getByRole("alert").waitFor();
+    await page.goBack();
+    await page.getByText("4 of 4 up").waitFor();
   });
 });
