@@ -2,6 +2,7 @@
 import { Download } from "lucide";
 import { useState } from "preact/hooks";
 import { formatBytes } from "../../cluster/base/format.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
 import { live } from "../../dashboard/client/live.ts";
 import { useStore } from "../../dashboard/client/store.ts";
 import { Pieces } from "../../dashboard/pages/buckets/object-placement.tsx";
@@ -37,7 +38,10 @@ export function FilesCard() {
   const store = async (file: File | undefined): Promise<void> => {
     if (file === undefined) return;
     checkRoom(files, file.size);
-    const upload = { name: file.name, data: new Uint8Array(await file.arrayBuffer()) };
+    const contents = await file.arrayBuffer().catch(() => {
+      throw usageError(`cannot read "${file.name}"; choose a readable file, not a folder`);
+    });
+    const upload = { name: file.name, data: new Uint8Array(contents) };
     act(isCoded && hasCodedPool ? "store-coded" : "store-replicated", upload.data.length, upload);
     setSelected(undefined);
   };
