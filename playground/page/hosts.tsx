@@ -55,7 +55,8 @@ export function HostsCard() {
 
 function Host({ host, index }: { host: HostState; index: number }) {
   const { name, isRunning, isCutOff, osds, monitors } = host;
-  const victim = osds.find((each) => each.isRunning)?.osd;
+  // Corruption restarts the OSD. Its button stays meanwhile, so that it keeps the keyboard's focus.
+  const victim = (osds.find((each) => each.isRunning) ?? osds[0])?.osd;
   const button = (text: string, target: string, onClick: () => void) => (
     <Button label={`${text} ${target}`} onClick={onClick}>
       {text}
