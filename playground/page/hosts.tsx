@@ -67,7 +67,7 @@ function Host({ host, index }: { host: HostState; index: number }) {
       <div class="row">
         <strong>{name}</strong>
         <small>{osds.map(({ osd }) => `osd.${osd}`).join(", ")}</small>
-        {!isRunning && <Badge tone="bad">off</Badge>}
+        {!isRunning && <Badge tone="bad">no daemon running</Badge>}
         {isCutOff && <Badge tone="warning">cut off</Badge>}
         {monitors.map(({ name: monitor, role }) => (
           <Badge key={monitor} tone={ROLE_TONES[role]}>

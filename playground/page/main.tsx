@@ -20,7 +20,7 @@ import { DEFAULT_RUN, MAX_OSDS, TICK_MS } from "../cluster/run.ts";
 import { connect, failure, frame, restart, speed, startRun, step } from "./cluster.ts";
 import { FilesCard } from "./files.tsx";
 import { HostsCard, OsdButton } from "./hosts.tsx";
-import { MapCard } from "./map.tsx";
+import { MapCard, nameLeader } from "./map.tsx";
 import { Planner } from "./planner.tsx";
 import { ScenesCard } from "./scenes.tsx";
 import { WriteTraceCard } from "./write-trace.tsx";
@@ -137,7 +137,7 @@ function Toolbar() {
   );
 }
 
-function Summary({ topics, isStale, load, tick, nowMs }: Frame) {
+function Summary({ topics, isStale, hosts, load, tick, nowMs }: Frame) {
   const health = topics.status && HEALTH[topics.status.health.status];
   const waitingMs = nowMs - (load.waitingSinceMs ?? nowMs);
   return (
@@ -148,6 +148,7 @@ function Summary({ topics, isStale, load, tick, nowMs }: Frame) {
         <Badge tone={health?.tone ?? "neutral"}>{health?.label}</Badge>
       )}
       <span role="timer">{formatTick(tick)}</span>
+      <span>Leader: {nameLeader(hosts)}</span>
       <span>
         Client: {formatCount(load.requests)} requests,{" "}
         <strong class={load.failed > 0 ? "warning" : ""}>{load.failed} failed</strong>,{" "}

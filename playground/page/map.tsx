@@ -3,6 +3,7 @@ import { incPath } from "../../cluster/coordination/paths.ts";
 import { useStore } from "../../dashboard/client/store.ts";
 import { Causes } from "../../dashboard/pages/settings/epoch.tsx";
 import { Card, type Column, Facts, Table } from "../../dashboard/ui/layout.tsx";
+import type { HostState } from "../cluster/hosts.ts";
 import type { EpochRow } from "../cluster/observer.ts";
 import { frame } from "./cluster.ts";
 import "../../dashboard/pages/settings/history.css";
@@ -28,15 +29,19 @@ const COLUMNS: readonly Column<EpochRow>[] = [
   },
 ];
 
+export function nameLeader(hosts: readonly HostState[]): string {
+  const monitors = hosts.flatMap((host) => host.monitors);
+  return monitors.find(({ role }) => role === "leader")?.name ?? "none";
+}
+
 export function MapCard() {
   const { znode, epochs = [], hosts = [], topics } = useStore(frame) ?? {};
-  const leader = hosts.flatMap(({ monitors }) => monitors).find(({ role }) => role === "leader");
   const [newest] = epochs;
   return (
     <Card title="Cluster map" description={DESCRIPTION}>
       <Facts
         rows={[
-          ["Paxos leader", leader?.name ?? "None"],
+          ["Paxos leader", nameLeader(hosts)],
           ["Controller", topics?.status?.controller.name],
           ["Watched znode", znode && <code>{`${znode.path} (version ${znode.version})`}</code>],
           ["Newest change", newest && <code>{incPath(newest.epoch)}</code>],

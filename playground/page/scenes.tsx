@@ -24,8 +24,8 @@ const SCENES: Readonly<Record<SceneName, { title: string; advice: string }>> = {
   loseMonitor: {
     title: "A monitor dies",
     advice:
-      "Three monitors agree on the cluster map with Paxos, and their leader dies. Watch the Hosts " +
-      "table elect another, while the client keeps using the OSDs directly.",
+      "Three monitors agree on the cluster map with Paxos, and their leader dies. The toolbar " +
+      "shows the new leader that the others elect, while the client keeps using the OSDs directly.",
   },
   compareLayouts: {
     title: "Replicas or erasure coding",
