@@ -14,6 +14,7 @@ import { startMonitorSystem } from "./monitor-system.ts";
 import { startNbdTarget } from "./nbd-target.ts";
 import { startNfsTarget } from "./nfs-target.ts";
 import { startNfs4Target } from "./nfs4-target.ts";
+import { playgroundTarget } from "./playground-target.ts";
 import { remoteTarget } from "./remote-target.ts";
 import { type Failure, FuzzRun, SESSION_REQUESTS, type System } from "./runner.ts";
 import { startStateTarget } from "./state-target.ts";
@@ -92,7 +93,7 @@ async function startSystems(onFailure: (reason: string) => void): Promise<System
     throw error;
   }
   const started = systems.flatMap(({ targets }) => targets);
-  return { targets: [remoteTarget, indexTarget, backupTarget, ...started], stop };
+  return { targets: [remoteTarget, indexTarget, backupTarget, playgroundTarget, ...started], stop };
 }
 
 const run = new FuzzRun({
