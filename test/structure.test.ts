@@ -94,6 +94,7 @@ const OTHER_ENTRY_POINTS = [
   "bench/backup/generated.ts",
   "bench/disk/self-check.ts",
   "bench/load/main.ts",
+  "bench/load/playground-picture.ts",
   "bench/load/watch-recording.ts",
   "bench/run.ts",
   "deploy/package/main.ts",
