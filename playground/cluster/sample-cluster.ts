@@ -12,8 +12,8 @@ import { createPrng, type Prng, randomBytes } from "../../cluster/base/prng.ts";
 import { setCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";
-import { type Inventory, sumBy } from "../../cluster/plan/inventory.ts";
-import { type Coding, chooseReplicas, sizeOf } from "../../cluster/plan/layout.ts";
+import { sumBy } from "../../cluster/plan/inventory.ts";
+import type { Coding } from "../../cluster/plan/layout.ts";
 import { randomUuid } from "../../cluster/runtime/machine.ts";
 import { controllerConfig } from "../../controller/daemon/controller-config.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
@@ -74,7 +74,7 @@ export async function openSampleCluster(hosts: Hosts, run: Run): Promise<SampleC
   await Promise.all(disks.map(({ host, bytes }) => hosts.addOsd(host, bytes)));
 
   const client = await openOsds(context);
-  const pools = await createPools(context, client, inventory, coding);
+  const pools = await createPools(context, client, coding);
   const prng = createPrng(run.seed);
   const poolIds = [pools.replicated, pools.coded].filter((pool) => pool !== undefined);
   // The samples overlap in one buffer, because generating each would delay the start.
@@ -112,7 +112,6 @@ async function createCluster({ session: { client, machine } }: OperationContext)
 async function createPools(
   context: OperationContext,
   client: ClusterClient,
-  inventory: Inventory,
   { k, m }: Coding,
 ): Promise<ClusterParts["pools"]> {
   const create = async (name: keyof typeof PG_COUNTS, layout: object): Promise<PoolId> => {
@@ -127,7 +126,8 @@ async function createPools(
   };
   // This pool changes the CRUSH map. Once another exists, that would count as a cause of recovery.
   const coded = k === 1 ? undefined : await create("coded", { erasure: { k, m } });
-  const replicated = await create("replicated", { size: sizeOf(chooseReplicas(inventory)) });
+  // Without a size, the controller chooses a layout that also fits one or two hosts.
+  const replicated = await create("replicated", {});
   return { replicated, coded };
 }
 

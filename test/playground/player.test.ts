@@ -59,6 +59,12 @@ test.each([
   expect(errors).toEqual([]);
 });
 
+test.each(["4x4TB", "2x4TB_2x4TB", "1TB_1TB_4x20TB"])("starts on the hosts %s", async (hosts) => {
+  const { playUntil } = await openPlayer(`hosts=${hosts}&layout=replicas`);
+  const { load } = await playUntil((frame) => frame.load.requests > 4);
+  expect(load).toMatchObject({ failed: 0, wrong: 0 });
+});
+
 test("counts the requests that fail while too many OSDs are dead", async () => {
   const { playUntil } = await openPlayer("hosts=4TB&layout=replicas&do=0.kill-osd.0_0.fetch.0");
   const { load } = await playUntil(
