@@ -3,8 +3,8 @@ import { pathToFileURL } from "node:url";
 import { chromium } from "playwright-core";
 
 /** The first scene is rebuilding at this time. */
-const TIME = "0:06.50";
-const BELOW_HEADER = { x: 0, y: 104, width: 1280, height: 932 };
+const TIME = "0:07.00";
+const BELOW_HEADER = { x: 0, y: 104, width: 1280, height: 880 };
 
 // Text without colored edges compresses better.
 const args = ["--disable-lcd-text"];

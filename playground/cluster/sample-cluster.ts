@@ -21,7 +21,7 @@ import { Files, type Upload } from "./files.ts";
 import { type Hosts, start } from "./hosts.ts";
 import type { LoadReport } from "./load.ts";
 import { readObject, type StoredObject, writeObject } from "./objects.ts";
-import { Observer } from "./observer.ts";
+import { type Observation, Observer } from "./observer.ts";
 import { type Run, readHardware, TICK_MS } from "./run.ts";
 import { type Step, WriteTracer } from "./write-tracer.ts";
 
@@ -91,10 +91,13 @@ export async function openSampleCluster(hosts: Hosts, run: Run): Promise<SampleC
   for (const pool of poolIds) await cluster.files.store(pool, cluster.generate(SAMPLE_FILE_BYTES));
   // The controller's statistics lag behind the writes.
   const objectCount = samples.length + cluster.files.listObjects().length;
+  const areWritesReported = ({ pgs, topics }: Observation): boolean =>
+    sumBy(pgs, (pg) => pg.objects) >= objectCount &&
+    sumBy(topics.osds?.rows ?? [], (osd) => osd.dataBytes) > 0;
   do {
     await sleep(hosts.clock, TICK_MS);
     await observer.poll();
-  } while (!cluster.isSettled || sumBy(observer.latest.pgs, (pg) => pg.objects) < objectCount);
+  } while (!cluster.isSettled || !areWritesReported(observer.latest));
   hosts.areDisksSlow = true;
   return cluster;
 }
@@ -202,9 +205,9 @@ export class SampleCluster {
 
   /** Changes a byte on the OSD's disk, and returns what the cluster did about it. */
   async corrupt(osd: number): Promise<string> {
-    const { client, hosts, samples, pools } = this.parts;
+    const { client, hosts, observer, samples, pools } = this.parts;
     const { daemon, disk } = hosts.requireOsd(osd);
-    if (!daemon.isRunning || !this.isClean)
+    if (!daemon.isRunning || observer.isStale || !this.isClean)
       throw usageError("corrupt a replica when its OSD is running and all PGs are clean");
     const map = await client.ready();
     const location = samples

@@ -37,7 +37,7 @@ export async function playScene(name: SceneName, scene: SceneContext): Promise<S
   scene.signal.throwIfAborted();
   const { requests, failed, wrong, longestWaitMs } = scene.cluster.load;
   const outcomes = `${failed} failed, ${wrong} returned wrong data, and the slowest took ${formatDuration(longestWaitMs)}`;
-  const load = `The client has sent ${formatQuantity(requests, "request")}: ${outcomes}.`;
+  const load = `By the end of the scene, the client had sent ${formatQuantity(requests, "request")}: ${outcomes}.`;
   const check =
     badCount === 0
       ? `Afterwards, all ${count} objects were read back and compared byte for byte.`
@@ -51,23 +51,23 @@ async function loseDisk(scene: SceneContext): Promise<string[]> {
   await kill([hosts.requireOsd(osd).daemon]);
   const downMs = await waitUntil(scene, () => client.map?.osds.get(osd)?.up === false);
   const outMs = await waitUntil(scene, () => client.map?.reweights.get(osd)?.weight === 0);
-  const { copiedBytes, tookMs } = await waitForRecovery(scene);
+  const { copiedBytes, copyingMs } = await waitForRecovery(scene);
   return [
     `The other OSDs reported osd.${osd} as down after ${formatDuration(downMs)}.`,
     `The cluster waited ${formatDuration(outMs)} for its return, and then marked it out.`,
-    `The surviving disks rebuilt ${formatBytes(copiedBytes)} in ${formatDuration(tookMs)}, from the other replicas and fragments.`,
+    `The surviving disks rebuilt ${formatBytes(copiedBytes)} in ${formatDuration(copyingMs)}, from the other replicas and fragments.`,
   ];
 }
 
 async function addDisk(scene: SceneContext): Promise<string[]> {
   const { hosts } = scene.cluster.parts;
   await hosts.addOsd(hosts.count, hosts.requireOsd(0).bytes);
-  const { copiedBytes, tookMs } = await waitForRecovery(scene);
+  const { copiedBytes, copyingMs } = await waitForRecovery(scene);
   // Files that the user has stored in the meantime have moved too, so the total must include them.
   const usedBytes = sumBy(await listPools(scene), (pool) => pool.usedBytes);
   const percent = (ratio: number) => `${Math.round(100 * ratio)}%`;
   return [
-    `${formatBytes(copiedBytes)} moved in ${formatDuration(tookMs)}, which is ${percent(copiedBytes / usedBytes)} of the data.`,
+    `${formatBytes(copiedBytes)} moved in ${formatDuration(copyingMs)}, which is ${percent(copiedBytes / usedBytes)} of the data.`,
     `The new disk is ${percent(1 / hosts.osds.length)} of the cluster.`,
   ];
 }
@@ -106,14 +106,13 @@ async function listPools({ cluster }: SceneContext) {
   return (await cluster.parts.context.request({ type: "queryPoolDf" }, "poolDf")).rows;
 }
 
-/** Waits until the recovery that is about to begin, or has begun, is complete. */
+/** Waits for the end of the recovery that is about to begin or has begun, and returns its report. */
 async function waitForRecovery(scene: SceneContext) {
   const { cluster } = scene;
-  const beginMs = await waitUntil(scene, () => !cluster.isSettled);
-  const endMs = await waitUntil(scene, () => cluster.isSettled);
+  await waitUntil(scene, () => !cluster.isSettled);
+  await waitUntil(scene, () => cluster.isSettled);
   const episode = cluster.parts.observer.latest.topics.activity?.episode;
-  const { copiedBytes } = assertDefined(episode, "the report of the recovery");
-  return { copiedBytes, tookMs: beginMs + endMs };
+  return assertDefined(episode, "the report of the recovery");
 }
 
 /** Returns the time that has passed. */

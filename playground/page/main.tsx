@@ -49,8 +49,8 @@ function App() {
         <div>
           <h1>Kelp playground</h1>
           <p class="muted">
-            Kelp's real monitors and storage daemons run inside this page. Only the clock, the
-            network and the disks are simulated, and nothing leaves your browser.
+            Kelp is a self-healing storage cluster, and its real daemons run inside this page. Only
+            the clock, the network and the disks are simulated, and nothing leaves your browser.
           </p>
         </div>
         <Tabs label="Pages" tabs={tabs} />

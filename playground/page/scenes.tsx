@@ -6,15 +6,16 @@ import { SCENE_NAMES, type SceneName } from "../cluster/run.ts";
 import { frame, playScene } from "./cluster.ts";
 
 const INTRODUCTION =
-  "Each disk has a storage daemon, called an OSD. Objects are hashed into placement groups (PGs), " +
-  "and each PG is stored on several OSDs of different hosts. Play a scene, or break things yourself.";
+  "Kelp stores each object as three replicas, or as five fragments of which any three are enough. " +
+  "Objects are hashed into placement groups (PGs), and each PG is stored on disks of different hosts. " +
+  "Each disk has a storage daemon, called an OSD. Play a scene, or break things yourself.";
 
 const SCENES: Readonly<Record<SceneName, { title: string; advice: string }>> = {
   loseDisk: {
     title: "A disk dies",
     advice:
-      "osd.3 dies, and its PGs turn orange: they lack a copy, but stay readable from the other disks. " +
-      "After five seconds, the arrows show the survivors rebuilding the missing copies.",
+      "osd.3 goes down, and its PGs turn orange: they lack a copy, but stay readable. After five seconds " +
+      "(ten minutes in a real cluster), Kelp marks it out, and the arrows show the other disks rebuilding its data.",
   },
   addDisk: {
     title: "A disk is added",
@@ -38,14 +39,19 @@ const SCENES: Readonly<Record<SceneName, { title: string; advice: string }>> = {
 export function ScenesCard() {
   const { name, result } = useStore(frame)?.scene ?? {};
   const scene = name && SCENES[name];
+  // A scene needs the room of the introduction and the header, or a laptop would not show its PGs.
+  const play = (index: number): void => {
+    playScene(index);
+    document.querySelector(".playground-toolbar + *")?.scrollIntoView();
+  };
   return (
-    <Card title="Scenes" description={INTRODUCTION}>
+    <Card title="Scenes" description={scene ? undefined : INTRODUCTION}>
       <div class="row">
         {SCENE_NAMES.map((each, at) => (
           <Button
             key={each}
             kind={each === (name ?? SCENE_NAMES[0]) ? "primary" : "default"}
-            onClick={() => playScene(at)}
+            onClick={() => play(at)}
           >
             {SCENES[each].title}
           </Button>
