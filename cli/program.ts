@@ -21,6 +21,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     down: async () => (await import("./commands/cluster/down.ts")).registerDown,
     bootstrap: async () => (await import("./commands/host/setup.ts")).registerBootstrap,
     join: async () => (await import("./commands/host/setup.ts")).registerJoin,
+    apply: async () => (await import("./commands/cluster/apply.ts")).registerApply,
     endpoint: async () => (await import("./commands/cluster/endpoint.ts")).registerEndpoint,
   },
   Observe: {
@@ -101,6 +102,7 @@ const OVERVIEW = `Usage: kelp <command> [options]
 
 Start     up, down    start or stop a complete cluster on this machine
           bootstrap   create a cluster on this server; others then run kelp join
+          apply       set up users and storage from a file
 Observe   status      show health, capacity and activity
           health      show what is wrong and what to do
           watch, top  follow the cluster live as it heals, or its busiest users
@@ -111,8 +113,7 @@ Store     bucket      create, configure and share buckets
           volume, fs  manage block volumes, and file systems that mount over NFS
           restore     get deleted or overwritten data back; see kelp history
           user        manage users, keys and quotas
-Maintain  disk        list, add, replace and remove disks
-          host        list, add, drain and remove hosts
+Maintain  disk, host  list, add, replace and remove disks and hosts
           osd         inspect, kill and start the daemons that serve the disks
           backup      back up to another S3 server, and restore from it
           alert       get a message when the cluster needs help

@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { CommanderError } from "@commander-js/extra-typings";
 import { describe, expect, test } from "vitest";
+import { fileSchema } from "../admin/apply/schema.ts";
 import { ADVICE, type Advice } from "../admin/view/advice.ts";
 import { createProgram } from "../cli/program.ts";
 import { S3Error } from "../client/s3/protocol/s3-error.ts";
@@ -85,6 +86,10 @@ test("the generated references are up to date (npm run docs)", async () => {
   await expect(renderConfigReference()).toMatchFileSnapshot("../docs/reference/configuration.md");
   await expect(renderMetricsReference()).toMatchFileSnapshot("../docs/reference/metrics.md");
   await expect(renderLimitsReference()).toMatchFileSnapshot("../docs/reference/limits.md");
+  const schema = { $schema: "http://json-schema.org/draft-07/schema#", ...fileSchema };
+  await expect(`${JSON.stringify(schema, undefined, 2)}\n`).toMatchFileSnapshot(
+    "../docs/reference/kelp.schema.json",
+  );
 });
 
 test("all guides together have at most 45,000 words", () => {

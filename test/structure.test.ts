@@ -72,7 +72,7 @@ const ADMIN_ROWS = [
   "history",
   "backup incidents load space",
   "restore plan",
-  "check doctor",
+  "apply check doctor",
   "api",
   "daemon",
 ].map((row) => row.split(" ").map((name) => `admin/${name}`));

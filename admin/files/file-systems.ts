@@ -15,7 +15,7 @@ import { FileSystemConnection } from "../../fs/connect/connect.ts";
 import { type OperationContext, openService, perSession } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { guardPool, provisionerOf } from "../core/provisioners.ts";
-import { readDefaultHistory } from "../s3/default-period.ts";
+import { type InitialHistory, readDefaultHistory } from "../s3/default-period.ts";
 import { fileSystemChanges, fileSystemEntry, fileSystemList } from "../view/file-system-schemas.ts";
 import { describeFileSystem } from "../view/file-systems.ts";
 import { count, json, noExtraProperties, optionalText, text } from "../view/json-schema.ts";
@@ -78,10 +78,10 @@ export const createFileSystem = defineOperation({
   allow,
   input: { name, ...fileSystemChanges, pool: optionalText, root: json.optional(root) },
   output: fileSystemEntry,
-  async run(context, { name, pool: chosenPool, root = {}, ...settings }) {
+  async run(context, { name, pool: chosenPool, root = {}, ...settings }, initial?: InitialHistory) {
     await guardPool(context, FS_SERVICE, chosenPool);
     const pool = chosenPool ?? (await readDefaultPool(context));
-    const historyMs = await readDefaultHistory(context);
+    const historyMs = initial?.historyMs ?? (await readDefaultHistory(context));
     const options = { settings, root, pool, historyMs, author: context.caller.author };
     return await describeResult(context, (fileSystems) => fileSystems.create(name, options));
   },

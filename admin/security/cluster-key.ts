@@ -199,7 +199,7 @@ async function requireLatestKey({ client, keyring }: Session): Promise<void> {
  * Throws if the gateways' index pool exists but is not recorded in the coordinator. Its master keys
  * and webhooks would then appear not to exist, and would not be resealed (invariant S10).
  */
-async function requirePoolRecord(context: OperationContext): Promise<void> {
+export async function requirePoolRecord(context: OperationContext): Promise<void> {
   const map = await context.map();
   const recorded = await readRecordedPools(context.session.client);
   if (recorded !== undefined && map.poolSettings.has(recorded.index)) return;

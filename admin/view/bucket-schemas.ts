@@ -50,6 +50,22 @@ export const corsRuleView = json.object(
 );
 export type CorsRuleView = View<typeof corsRuleView>;
 
+const days = (description: string) =>
+  json.integer({ minimum: 1, maximum: 2 ** 31 - 1, description });
+
+const expiryRule = json.object(
+  json.partial({
+    prefix: text,
+    days: days("Deletes objects after this many days."),
+    versionDays: days("Deletes old versions after this many days."),
+    uploadDays: days("Aborts incomplete uploads after this many days."),
+  }),
+  noExtraProperties,
+);
+export type ExpiryRule = View<typeof expiryRule>;
+/** Lifecycle rules that only delete, by prefix and age. S3 allows 1,000 rules. */
+export const expiryRules = json.array(expiryRule, { maxItems: 1_000 });
+
 export const tagsView = json.array(json.object({ key: text, value: text }, noExtraProperties));
 
 const conversionView = json.object({

@@ -29,6 +29,7 @@
  *   /kelp/gc/...              reports of reads in flight, for `kelp gateway gc --now`
  *   /kelp/config/<who>/<key>  central configuration
  *   /kelp/user/<name>         gateway users
+ *   /kelp/declared-key/<hash>    the access keys and secrets that `kelp apply` has seen
  *   /kelp/oidc                OpenID Connect providers
  *   /kelp/endpoint            the name, floating address and certificates that clients use
  *   /kelp/address/<host>      whether a host holds the floating address, or why it cannot
@@ -113,6 +114,7 @@ export const NFS_GROUPS_PATH = `${KELP}/nfs-group`;
 export const NFS_REQUESTS_PATH = `${KELP}/nfs-request`;
 export const BUILDS_PATH = `${KELP}/build`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
+export const DECLARED_KEYS_PATH = `${KELP}/declared-key`;
 export const OIDC_PATH = `${KELP}/oidc`;
 export const ENDPOINT_PATH = `${KELP}/endpoint`;
 export const ADDRESS_PATH = `${KELP}/address`;

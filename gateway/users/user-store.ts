@@ -61,6 +61,8 @@ interface Change {
   readonly after: User | undefined;
   /** The new user reuses the ID of a removed user. */
   readonly hasTombstone?: boolean;
+  /** The paths of empty znodes to create with the change. */
+  readonly markers?: readonly string[];
 }
 
 interface JournalNode extends UserJournal {
@@ -133,14 +135,21 @@ export class UserStore {
     return (await this.#options.client.exists(this.#tombstonePath(user))) !== undefined;
   }
 
-  /** Returns the updated user. `edit` is called again after a conflict, and may throw to abort. */
-  async update(nameOrId: string, edit: (user: User) => User): Promise<User> {
+  /**
+   * Returns the updated user. `edit` is called again after a conflict, and may throw to abort. The
+   * same transaction creates an empty znode at each of `markers`, and throws EXISTS if one exists.
+   */
+  async update(
+    nameOrId: string,
+    edit: (user: User) => User,
+    markers: readonly string[] = [],
+  ): Promise<User> {
     const { after } = await this.#commit(async () => {
       const found = await this.#read(nameOrId);
       const edited = edit(found);
       assert(edited.name === found.name, "an update must not change the user name");
       assert(edited.id === found.id, "an update must not change the user ID");
-      return { before: found, after: edited };
+      return { before: found, after: edited, markers };
     });
     return assertDefined(after, "the updated user");
   }
@@ -215,6 +224,10 @@ export class UserStore {
     } catch (error) {
       if (isZooKeeperError(error, "BADVERSION")) return false;
       if (!isZooKeeperError(error, "NODEEXISTS")) throw error;
+      if (change.markers?.some((path) => path === error.path))
+        throw new OperationError("EXISTS", "this key has existed before; choose a new one", {
+          cause: error,
+        });
       const newClaims = claimsWithout(after, before);
       const conflict = newClaims.find((claim) => this.#claimPath(claim) === error.path);
       if (conflict === undefined) throw error;
@@ -225,7 +238,7 @@ export class UserStore {
   }
 
   #buildTransaction(journal: JournalNode, change: Change, token: number): MultiTransaction {
-    const { before, after, hasTombstone } = change;
+    const { before, after, hasTombstone, markers = [] } = change;
     const { client, seal, randomBytes } = this.#options;
     const user = assertDefined(after ?? before, "the changed user");
     const { name } = user;
@@ -237,6 +250,7 @@ export class UserStore {
     for (const claim of claimsWithout(before, after)) transaction.delete(this.#claimPath(claim));
     for (const claim of claimsWithout(after, before))
       transaction.create(this.#claimPath(claim), utf8(name));
+    for (const marker of markers) transaction.create(marker);
     if (after === undefined) return transaction.delete(path).create(this.#tombstonePath(user));
     if (hasTombstone === true) transaction.delete(this.#tombstonePath(user));
     const data = seal.seal(after, { path, nonce: randomBytes(NONCE_SIZE) });

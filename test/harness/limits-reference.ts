@@ -101,6 +101,8 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Webhooks | ${count("gateway/webhooks/webhook.ts", "MAX_WEBHOOKS")}, each with ${count("gateway/webhooks/webhook.ts", "MAX_BACKLOG")} undelivered events; then writes get \`SlowDown\` |
 | Announcements | ${count("cluster/coordination/announcements.ts", "MAX_ANNOUNCEMENTS_PER_TOPIC")} per topic and week; further ones may be merged |
 | Alert destinations | ${count("admin/alerts/destination.ts", "MAX_DESTINATIONS")} |
+| The file of \`kelp apply\` | ${bytes("admin/apply/file.ts", "MAX_APPLY_FILE_BYTES")}, with ${count("admin/apply/file.ts", "MAX_APPLY_ALIASES")} aliases |
+| Access keys and secrets that files have ever declared | ${count("admin/s3/declared-keys.ts", "MAX_KEY_MARKERS")} together |
 | Remotes | ${count("gateway/remotes/remote.ts", "MAX_REMOTES")}, with ${count("gateway/remotes/remote.ts", "MAX_REMOTE_GRANTS")} grants each |
 | Import | ${count("admin/s3/import.ts", "MAX_IMPORTED_BUCKETS")} buckets at a time, and the newest ${count("gateway/replication/copy.ts", "MAX_VERSIONS_PER_KEY")} versions of a key |
 | Scans of space through the admin API per monitor | ${count("admin/api/space-routes.ts", "MAX_SCANS")}, and half of that for one user |

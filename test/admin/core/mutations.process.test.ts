@@ -70,6 +70,10 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "bucket.failback": "bucket failback one-copy self/returned",
   "bucket.grant": "bucket grant two --group one --write --prefix a/",
   "bucket.revoke": "bucket revoke two --group one",
+  "user.keyless.create": "apply -f ~/user.yaml",
+  "user.declared-key.put": "apply -f ~/key.yaml",
+  "owned-bucket.create": "apply -f ~/bucket.yaml",
+  "owned-bucket.expiry.set": "apply -f ~/expiry.yaml --allow-less-protection",
   "locked-bucket.destroy": ["bucket destroy one --yes", { stub: { deleted: 0 } }],
   "account.key.create": ["", { input: { scope: { bucket: "one", access: "read" } } }],
   "account.key.remove": [
@@ -233,6 +237,10 @@ beforeAll(async () => {
     secret: SECRET,
     saved: readFileSync(join(cluster.directory, "key"), "utf8"),
     diff: "rbd diff v1\ne",
+    "user.yaml": "users: { app: {} }",
+    "key.yaml": "users: { app: { keys: [{ accessKey: app, secretKey: { file: secret } }] } }",
+    "bucket.yaml": "buckets: { declared: { owner: app } }",
+    "expiry.yaml": "buckets: { declared: { owner: app, lifecycle: [{ days: 9 }] } }",
   }))
     writeFileSync(join(directory, name), text);
   await createUser(cluster, "root", "--admin");

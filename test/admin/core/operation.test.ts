@@ -17,7 +17,7 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   admin: /./,
   monitor: /./,
   apiAdmin:
-    /^(?:user\.(?!reveal|sign-in|provisioner|bucket-key)|volume\.(?!grant|import|initiator\.grant)|alert\.(?!remove)|(?:kms|remote|oidc|endpoint|config|diagnosis|health|map|account|protection|capacity|demo|reminder|space|plan|load)\.|fs\.(?!change)|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status|kept)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|history\.(?!purge|entry)|osd\.(?:add|control|drain|replace|remove))/,
+    /^(?:user\.(?!reveal|sign-in|provisioner|bucket-key|keyless|declared-key)|volume\.(?!grant|import|initiator\.grant)|alert\.(?!remove)|(?:kms|remote|oidc|endpoint|config|diagnosis|health|map|account|protection|capacity|demo|reminder|space|plan|load)\.|fs\.(?!change)|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status|kept)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|history\.(?!purge|entry)|osd\.(?:add|control|drain|replace|remove))/,
   rgwAdmin: /^rgw\./,
   apiProvisioner: /^(?:volume\.(?!grant|import)|fs\.(?!client|file|change)|capacity\.)/,
   apiUser:

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Command, Option } from "commander";
 import { parseCount, parseMinutes, randomSeed } from "../../harness/run-options.ts";
+import { startApplyTarget } from "./apply-target.ts";
 import { backupTarget } from "./backup-target.ts";
 import { startFileTargets } from "./file-targets.ts";
 import { startGatewaySystem, startRgwSystem } from "./gateway-system.ts";
@@ -76,6 +77,7 @@ async function startSystems(onFailure: (reason: string) => void): Promise<System
     for (const start of [
       startFileTargets,
       startStateTarget,
+      startApplyTarget,
       startJoinTarget,
       startNbdTarget,
       startIscsiTarget,

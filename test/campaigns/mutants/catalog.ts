@@ -3,6 +3,7 @@ import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { ALERT_MUTANTS } from "./catalog/alerts.ts";
+import { APPLY_MUTANTS } from "./catalog/apply.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
 import { BACKUP_OBJECT_MUTANTS } from "./catalog/backup-objects.ts";
 import { BACKUP_REPLICA_MUTANTS } from "./catalog/backup-replica.ts";
@@ -148,6 +149,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...MEMBERSHIP_MUTANTS,
   ...NOTIFICATION_MUTANTS,
   ...ALERT_MUTANTS,
+  ...APPLY_MUTANTS,
   ...S3_IMPORT_MUTANTS,
   ...BACKUP_REPLICA_MUTANTS,
   ...OPERATOR_MUTANTS,
