@@ -32,9 +32,9 @@ const readKeys = async (user: string) => {
 };
 
 /** Also declares a new user, which would be the first change. */
-async function expectNoChange(file: object & { users?: object }, error: object, options = {}) {
+async function expectNoChange(file: object, error: object, options = {}) {
   const before = await cluster.print();
-  const extended = { ...file, users: { bystander: {}, ...file.users } };
+  const extended = { ...file, users: { bystander: {}, ...Object(file).users } };
   await expect(cluster.apply(extended, options)).rejects.toMatchObject(error);
   expect(await cluster.print()).toEqual(before);
 }
@@ -151,7 +151,7 @@ test("prints no lifecycle that a file cannot express, and keeps it", async () =>
   await expect.poll(async () => (await s3("owner").put("/tagged?lifecycle", xml)).status).toBe(200);
   expect(await cluster.apply(await cluster.print())).toMatchObject({ changed: false });
   const wider = { buckets: { tagged: { owner: "owner", lifecycle: [{ days: 1 }] } } };
-  await expectNoChange({ users: {}, ...wider }, LESS_PROTECTION);
+  await expectNoChange(wider, LESS_PROTECTION);
 });
 
 describe("with existing data", () => {
