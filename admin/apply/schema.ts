@@ -66,8 +66,9 @@ const size = (description: string) =>
   });
 
 const duration = (description: string) =>
-  parsed(json.string({ description }), (value) => {
-    if (value === "off") return 0;
+  parsed({ anyOf: [text, { enum: [false] }], description }, (value) => {
+    // Tools that read YAML 1.1, such as Helm and Ansible, turn `off` into false.
+    if (value === "off" || value === false) return 0;
     const durationMs = typeof value === "string" ? parseDuration(value) : undefined;
     return durationMs ?? reject("a duration such as 12h or 7d");
   });

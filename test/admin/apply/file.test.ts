@@ -52,6 +52,11 @@ volumes:
   expect(lines.toSorted((left, right) => left - right)).toEqual([3, 4, 6, 7, 10, 11, 13]);
 });
 
+test.each(["off", "false"])("reads the duration %s as 0", (value) => {
+  const { declaration } = load(`volumes: { disk: { history: ${value} } }`);
+  expect(declaration).toEqual({ volumes: { disk: { history: 0 } } });
+});
+
 test("reads secrets from the environment, and from files next to the file", () => {
   writeFileSync(join(directory, "url"), `${SECRET}\n`);
   for (const reference of ["{ file: url }", "{ env: URL }"]) {
