@@ -17,7 +17,7 @@ function generateFile(prng: Prng, name: string, isSecond: boolean) {
   const pick = <T>(...values: T[]) => randomPick(prng, values);
   const maybe = <T>(...values: T[]) => (randomChance(prng, 0.5) ? pick(...values) : undefined);
   const some = <T>(...values: T[]) => values.filter(() => randomChance(prng, 0.5));
-  const entries = (generate: () => object) =>
+  const entries = <T>(generate: () => T): Record<string, T> =>
     Object.fromEntries(
       [name, `${name}-b`].flatMap((each) =>
         isSecond && randomChance(prng, 0.3) ? [] : [[each, generate()]],
@@ -58,6 +58,15 @@ function generateFile(prng: Prng, name: string, isSecond: boolean) {
   };
 }
 
+type File = ReturnType<typeof generateFile>;
+
+function mustRefuse(first: File, { volumes, buckets }: File): boolean {
+  return (
+    Object.entries(volumes).some(([name, { size }]) => size < (first.volumes[name]?.size ?? 0)) ||
+    Object.entries(buckets).some(([name, { owner }]) => owner !== first.buckets[name]?.owner)
+  );
+}
+
 /** Writes objects and the last sector of each volume, and returns a function that checks them. */
 async function writeData({ endpoint, context }: MemoryCluster, name: string) {
   const s3 = signingClient(endpoint, name, { accessKey: name, secretKey: "the-secret" });
@@ -88,7 +97,6 @@ test.each(CLUSTERS)(
     const cluster = await startMemoryCluster((error) => expect.unreachable(`${error}`));
     onTestFinished(() => cluster.stop());
     const prng = createPrng(seed);
-    let appliedCount = 0;
     for (let pair = 0; pair < PAIRS_PER_CLUSTER; pair++) {
       const name = `pair${pair}`;
       const [first, second] = [generateFile(prng, name, false), generateFile(prng, name, true)];
@@ -96,6 +104,7 @@ test.each(CLUSTERS)(
       expect(await cluster.apply(first)).toMatchObject({ changed: false });
       const checkData = await writeData(cluster, name);
       const before = await cluster.print();
+      let isApplied = false;
       for (const allowsLessProtection of [false, true]) {
         const result = await cluster.apply(second, { allowsLessProtection }).catch((error) => {
           if (!isOperationError(error, "REJECTED")) throw error;
@@ -105,14 +114,14 @@ test.each(CLUSTERS)(
           continue;
         }
         expect(await cluster.apply(second)).toMatchObject({ changed: false });
-        appliedCount += 1;
+        isApplied = true;
         break;
       }
+      expect(isApplied).toBe(!mustRefuse(first, second));
       await checkData();
       const after = await cluster.print();
       expect(Object.keys(after.fileSystems ?? {})).toEqual(Object.keys(before.fileSystems ?? {}));
       expect(await cluster.apply(after)).toMatchObject({ changed: false, undeclared: [] });
     }
-    expect(appliedCount).toBeGreaterThan(PAIRS_PER_CLUSTER / 2);
   },
 );
