@@ -25,7 +25,7 @@ export interface Change {
 export interface ChangeList {
   /** In the order in which they must run. */
   readonly changes: Change[];
-  /** If there is one, no change runs. */
+  /** Any refusal prevents all changes. */
   readonly refusals: Problem[];
   /** Declarations that are not applied because an operator has withdrawn access. */
   readonly skipped: string[];
@@ -93,10 +93,6 @@ export function differs<T>(declared: T | undefined, current: T): declared is T {
   return declared !== undefined && declared !== current;
 }
 
-export function differsAsSet(declared: readonly string[] | undefined, current: readonly string[]) {
-  return declared !== undefined && new Set(declared).symmetricDifference(new Set(current)).size > 0;
-}
-
 /** Returns "NAME: OLD -> NEW" in a list, which is empty unless the field differs. */
 export function describeField<T>(
   name: string,
@@ -112,10 +108,9 @@ export function describeSet(
   declared: readonly string[] | undefined,
   current: readonly string[],
 ): string[] {
-  const format = (items: readonly string[] = []) => `[${items.join(", ")}]`;
-  return differsAsSet(declared, current)
-    ? [`${name} ${format(current)} -> ${format(declared)}`]
-    : [];
+  if (declared === undefined) return [];
+  if (new Set(declared).symmetricDifference(new Set(current)).size === 0) return [];
+  return [`${name} [${current.join(", ")}] -> [${declared.join(", ")}]`];
 }
 
 export const formatLimit = (limit: number) => (limit === 0 ? "none" : `${limit}`);
@@ -132,9 +127,11 @@ export function planHistory(
   if (currentMs === undefined || !differs(periodMs, currentMs)) return;
   const lowersProtection = periodMs < currentMs;
   const run = ({ session, caller }: OperationContext) => {
-    // The operation asks if it would erase history, which the plan may not have foreseen.
+    // The operation calls `confirm` before it erases history. Refuse unless the plan shortens the
+    // period, because --allow-less-protection was not checked for this change.
     const confirm = (consequence: string) => {
-      if (!lowersProtection) throw refusalError(consequence, "The period has just changed.");
+      if (lowersProtection) return;
+      throw refusalError(consequence, "Another command extended the history during this run.");
     };
     const context = new OperationContext(session, { ...caller, confirm });
     return runOperation(context, setHistory, { target, periodMs });

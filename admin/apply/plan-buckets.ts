@@ -1,7 +1,11 @@
 /** Decides the changes of buckets (invariant A23). */
 import { isDeepStrictEqual } from "node:util";
 import { usageError } from "../../cluster/base/operation-error.ts";
-import { type LifecycleRule, storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
+import {
+  hasOtherFilters,
+  type LifecycleRule,
+  storedLifecycle,
+} from "../../gateway/s3/protocol/lifecycle.ts";
 import {
   type BucketGrant,
   MAX_GRANTS_PER_BUCKET,
@@ -13,13 +17,13 @@ import { storedQuota } from "../../gateway/store/bucket-quota.ts";
 import type { StoredBucket } from "../../gateway/store/bucket-record.ts";
 import { readSetting } from "../../gateway/store/buckets.ts";
 import { isGroupName, type User } from "../../gateway/users/user.ts";
+import { grantAccess, revokeAccess, updateBucket } from "../s3/bucket-settings.ts";
 import {
   checkExpiryRule,
   checkNewBucket,
   createOwnedBucket,
   setExpiryRules,
-} from "../s3/bucket-creation.ts";
-import { grantAccess, revokeAccess, updateBucket } from "../s3/bucket-settings.ts";
+} from "../s3/owned-buckets.ts";
 import { checkPrefix, isValidPrefix } from "../s3/users.ts";
 import type { ExpiryRule } from "../view/bucket-schemas.ts";
 import { formatBucketName, parseBucketName } from "../view/buckets.ts";
@@ -55,7 +59,7 @@ export function planBuckets(
     const current = state.buckets.get(name);
     const owner = users.get(declared.owner);
     if (!state.hasGatewayPools) subject.refuse(NO_GATEWAY_POOLS);
-    // Either spelling would be a second name of another bucket.
+    // Reject other spellings, so that two entries cannot name the same bucket.
     if (name.includes("/") || formatBucketName(parseBucketName(name)) !== name)
       subject.refuse("invalid bucket name: use NAME or TENANT:NAME");
     if (current !== undefined) {
@@ -66,7 +70,10 @@ export function planBuckets(
     } else {
       const count = (counts.get(owner.id) ?? 0) + 1;
       counts.set(owner.id, count);
-      if (count > owner.bucketsMax) subject.refuse(`raise maxBuckets of user ${owner.name}`);
+      if (count > owner.bucketsMax)
+        subject.refuse(
+          `user ${owner.name} may own only ${owner.bucketsMax} buckets; raise its maxBuckets`,
+        );
       planCreation(subject, name, declared, owner);
     }
     planSettings(subject, name, declared, current);
@@ -141,9 +148,8 @@ function normalizeRule({ prefix, days, versionDays, uploadDays }: ExpiryRule): E
 }
 
 /** Whether the rule is enabled, and applies to every object that has its prefix. */
-function isUnconditional({ isEnabled, filter }: LifecycleRule): boolean {
-  const hasSizeFilter = (filter.sizeGreaterThan ?? filter.sizeLessThan) !== undefined;
-  return isEnabled && filter.tags.length === 0 && !hasSizeFilter;
+function isUnconditional(rule: LifecycleRule): boolean {
+  return rule.isEnabled && !hasOtherFilters(rule);
 }
 
 /** Returns undefined unless a file can express all of the rules. */
@@ -215,7 +221,9 @@ function planGrants(
   const stored = current ? readGrants(current).map(idOf) : [];
   const orphans = stored.filter((id) => !old.has(id) && !wanted.has(id));
   if (wanted.size + orphans.length > MAX_GRANTS_PER_BUCKET)
-    subject.refuse("grants of removed users take up the room; remove them with kelp bucket revoke");
+    subject.refuse(
+      `a bucket can have at most ${MAX_GRANTS_PER_BUCKET} grants, and ${orphans.length} belong to removed users; remove those with kelp bucket revoke`,
+    );
   // Revocations come first, because they make room.
   for (const [id, { type, name, prefix }] of old)
     if (!wanted.has(id))

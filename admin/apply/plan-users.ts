@@ -64,7 +64,11 @@ function planUser(subject: Subject, name: string, declared: DeclaredUser, state:
     .at("policy")
     .check(() => checkPolicy(declared.policy, MAX_USER_POLICY_BYTES));
   const fields = {
-    ...{ displayName, email, role, groups, bucketsMax },
+    displayName,
+    email,
+    role,
+    groups,
+    bucketsMax,
     // Never false, which would resume the user.
     isSuspended: declared.suspended || undefined,
     quota: { bytesMax: declared.quota, objectsMax: declared.maxObjects },
@@ -166,7 +170,7 @@ function planMissingKey(subject: Subject, user: User, declared: DeclaredKey, sta
   const { accessKey, secretKey, policy } = declared;
   const wasSeen = state.markers?.has(state.nameMarker(accessKey));
   if (wasSeen || user.compromisedKey?.accessKey === accessKey) {
-    subject.skip(`key ${accessKey} stays revoked; declare a new access key`);
+    subject.skip(`key ${accessKey} stays revoked; declare a new access key and secret`);
     if (!wasSeen) remember(subject, [state.nameMarker(accessKey)], state);
     return undefined;
   }
@@ -219,5 +223,7 @@ function checkMarkerRoom(subject: Subject, { markers }: ClusterState): void {
     subject.refuse("keys cannot be declared until the upgrade is finished; see kelp versions");
   // No change creates more than two markers.
   else if (markers.size + added.length + 2 * (changes.length + 1) > MAX_KEY_MARKERS)
-    subject.refuse("the cluster cannot remember more declared keys; use kelp user key create");
+    subject.refuse(
+      `the cluster can remember at most ${MAX_KEY_MARKERS} declared access keys and secrets; use kelp user key create`,
+    );
 }

@@ -1,6 +1,6 @@
 /** Describes a running cluster as a file for `kelp apply`. The result contains no secret. */
 import { isRemoved, type VolumeRecord } from "../../block/volume/record.ts";
-import { DURATION_UNITS } from "../../cluster/base/units.ts";
+import { formatExactDuration, formatExactSize } from "../../cluster/base/units.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
 import { readHistory } from "../../gateway/store/bucket-history.ts";
@@ -17,13 +17,8 @@ import { listEffectiveGrants, toExpiryRules } from "./plan-buckets.ts";
 import { isManagedUser } from "./plan-users.ts";
 import { type ClusterState, readState } from "./state.ts";
 
-const SIZE_UNITS = { T: 2 ** 40, G: 2 ** 30, M: 2 ** 20, K: 2 ** 10 };
-
 export async function describeCluster(context: OperationContext) {
-  const listed = await runOperation(context, readState, { userIds: [], buckets: [] });
-  // Only the buckets that are named are read from their records, and not from the catalog.
-  const buckets = [...listed.buckets.keys()];
-  return describeState(await runOperation(context, readState, { userIds: [], buckets }));
+  return describeState(await runOperation(context, readState, { userIds: [] }));
 }
 
 /** Omits what provisioners manage, and what is being removed or imported. */
@@ -49,14 +44,8 @@ function describeAll<T>(items: ReadonlyMap<string, T>, describe: (item: T) => ob
   return described.length === 0 ? undefined : Object.fromEntries(described);
 }
 
-/** Uses the largest unit that divides the value, so that nothing is rounded. */
-function formatExactly(value: number, units: Record<string, number>): string | number {
-  const [name, factor] = Object.entries(units).find(([, each]) => value % each === 0) ?? [];
-  return factor === undefined ? value : `${value / factor}${name}`;
-}
-
-const formatSize = (bytes = 0) => (bytes === 0 ? undefined : formatExactly(bytes, SIZE_UNITS));
-const formatPeriod = (ms = 0) => (ms === 0 ? "off" : formatExactly(ms, DURATION_UNITS));
+const formatSize = (bytes = 0) => (bytes === 0 ? undefined : formatExactSize(bytes));
+const formatExactPeriod = (ms = 0) => (ms === 0 ? "off" : formatExactDuration(ms));
 const parsePolicy = (policy: string | undefined): unknown => policy && JSON.parse(policy);
 const unless = <T>(usual: T, value: T) => (value === usual ? undefined : value);
 
@@ -85,7 +74,7 @@ function describeBucket(bucket: StoredBucket, users: ClusterState["users"]) {
   const quota = readSetting(bucket, "quota", storedQuota);
   return {
     versioning: bucket.versioning === "enabled",
-    history: formatPeriod(readHistory(bucket).periodMs),
+    history: formatExactPeriod(readHistory(bucket).periodMs),
     quota: formatSize(quota?.bytesMax),
     maxObjects: quota?.objectsMax || undefined,
     grants: listEffectiveGrants(bucket, users).map(({ type, name, access, prefix }) => ({
@@ -101,7 +90,7 @@ function describeVolume(volume: VolumeRecord) {
   if (volume.owner !== undefined || isRemoved(volume) || volume.transfer) return undefined;
   return {
     size: formatSize(volume.size),
-    history: formatPeriod(volume.historyMs),
+    history: formatExactPeriod(volume.historyMs),
     requestRate: volume.rateLimit?.requestsPerSecond,
     bandwidth: formatSize(volume.rateLimit?.bytesPerSecond),
     clients: Object.fromEntries(volume.grants),
@@ -114,7 +103,7 @@ function describeFileSystem({ provisioner, isRemoving, settings, historyMs }: Fi
     clients: settings.clients,
     quota: formatSize(settings.maxBytes),
     maxFiles: settings.maxFiles || undefined,
-    history: formatPeriod(historyMs),
+    history: formatExactPeriod(historyMs),
     readOnly: settings.isReadOnly,
     squashRoot: settings.squashesRoot,
     privilegedPort: settings.requiresPrivilegedPort ?? false,
@@ -128,9 +117,9 @@ function describeBackups(plan: Plan) {
   return {
     enabled: plan.isEnabled,
     target,
-    every: formatPeriod(intervalMs),
-    keep: formatPeriod(keepMs),
-    verifyEvery: formatPeriod(verifyMs),
+    every: formatExactPeriod(intervalMs),
+    keep: formatExactPeriod(keepMs),
+    verifyEvery: formatExactPeriod(verifyMs),
     lock: isLocked,
     exclude: excluded.map(seriesToTarget),
     include: included?.map(seriesToTarget),

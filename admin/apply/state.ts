@@ -44,7 +44,7 @@ export const readState = defineOperation({
   name: "declarable-state.get",
   summary: "Read everything that a file can declare",
   allow: [],
-  input: { userIds: json.array(text), buckets: json.array(text) },
+  input: { userIds: json.array(text), buckets: json.optional(json.array(text)) },
   output: "internal",
   async run(context, input): Promise<ClusterState> {
     const { session } = context;
@@ -93,12 +93,15 @@ async function checkGatewayPools(context: OperationContext): Promise<boolean> {
   }
 }
 
-/** The catalog can lag behind the buckets' records, so this reads the `declared` ones directly. */
-async function readBuckets(context: OperationContext, declared: readonly string[]) {
+/**
+ * The catalog can lag behind the buckets' records, so this reads the `declared` ones directly. If
+ * `declared` is undefined, it reads all of them directly.
+ */
+async function readBuckets(context: OperationContext, declared: readonly string[] | undefined) {
   const { buckets, index } = await openIndex(context);
   const found = new Map<string, StoredBucket>();
   for await (const bucket of buckets.listAll()) found.set(formatBucketName(bucket), bucket);
-  for (const fullName of declared) {
+  for (const fullName of declared ?? [...found.keys()]) {
     const name = parseBucketName(fullName);
     // Unlike `readBucket`, `get` tells a lost bucket from an absent one, but it uses a cache.
     const cached = await buckets.get(name).catch((error: unknown) => {

@@ -10,6 +10,15 @@ export const DAY_MS = 24 * HOUR_MS;
 /** Milliseconds per unit, in descending order. */
 export const DURATION_UNITS = { d: DAY_MS, h: HOUR_MS, m: MINUTE_MS, s: 1_000, ms: 1 };
 
+const SIZE_UNITS = {
+  PiB: 2 ** 50,
+  TiB: 2 ** 40,
+  GiB: 2 ** 30,
+  MiB: 2 ** 20,
+  KiB: 2 ** 10,
+  B: 1,
+};
+
 /** Returns bytes. As in GNU coreutils, "1G" and "1GiB" are powers of 1,024, and "1GB" of 1,000. */
 export function parseSize(text: string): number | undefined {
   const [, digits, prefix, suffix] =
@@ -28,6 +37,24 @@ export function parseDuration(text: string): number | undefined {
 export function parseBoolean(text: string): boolean | undefined {
   if (/^(?:true|yes|on|1)$/i.test(text)) return true;
   return /^(?:false|no|off|0)$/i.test(text) ? false : undefined;
+}
+
+/** Unlike `formatBytes`, this never rounds, so `parseSize` returns the same value. */
+export function formatExactSize(bytes: number): string {
+  return formatUnits(bytes, SIZE_UNITS);
+}
+
+/** Unlike `formatDuration`, this never rounds, so `parseDuration` returns the same value. */
+export function formatExactDuration(durationMs: number): string {
+  return formatUnits(durationMs, DURATION_UNITS);
+}
+
+/** Uses the largest unit that divides `value`. `units` must be in descending order, ending in 1. */
+function formatUnits(value: number, units: Readonly<Record<string, number>>): string {
+  for (const [unit, factor] of Object.entries(units)) {
+    if (value >= factor && value % factor === 0) return `${value / factor}${unit}`;
+  }
+  return `0${Object.keys(units).at(-1)}`;
 }
 
 /** Rounds a fraction of a larger unit, but never to zero, which often means "no limit". */

@@ -4,7 +4,13 @@
  */
 import { inspect } from "node:util";
 import { assert } from "../base/assert.ts";
-import { DURATION_UNITS, parseBoolean, parseDuration, parseSize } from "../base/units.ts";
+import {
+  formatExactDuration,
+  formatExactSize,
+  parseBoolean,
+  parseDuration,
+  parseSize,
+} from "../base/units.ts";
 import { type IpRange, parseIpRange } from "../net/ip-range.ts";
 
 /** A string that is masked in logs, JSON and errors. Use `reveal` to read it. */
@@ -97,29 +103,18 @@ export function ratio<const O extends RangeOptions<number>>(
 export function duration<const O extends RangeOptions<string>>(
   options: O,
 ): Setting<ValueWith<number, O>> {
-  const format = (value: number): string => formatUnits(value, DURATION_UNITS);
   return setting(
-    numericType('a duration such as "250ms" or "10m"', parseDuration, format, options),
+    numericType('a duration such as "250ms" or "10m"', parseDuration, formatExactDuration, options),
     options,
   );
 }
-
-const SIZE_UNITS = {
-  PiB: 2 ** 50,
-  TiB: 2 ** 40,
-  GiB: 2 ** 30,
-  MiB: 2 ** 20,
-  KiB: 2 ** 10,
-  B: 1,
-};
 
 /** Parses "64MiB", "512KiB" or "4096" to bytes. */
 export function size<const O extends RangeOptions<string>>(
   options: O,
 ): Setting<ValueWith<number, O>> {
-  const format = (value: number): string => formatUnits(value, SIZE_UNITS);
   return setting(
-    numericType('a size such as "64MiB" or "4096"', parseSize, format, options),
+    numericType('a size such as "64MiB" or "4096"', parseSize, formatExactSize, options),
     options,
   );
 }
@@ -229,14 +224,6 @@ function parseInteger(text: string): number | undefined {
 
 function parseNumber(text: string): number | undefined {
   return /^-?\d+(\.\d+)?(e[+-]?\d+)?$/.test(text) ? toFinite(Number(text)) : undefined;
-}
-
-/** Uses the largest unit that divides `value`. `units` must be in descending order, ending in 1. */
-function formatUnits(value: number, units: Readonly<Record<string, number>>): string {
-  for (const [unit, factor] of Object.entries(units)) {
-    if (value >= factor && value % factor === 0) return `${value / factor}${unit}`;
-  }
-  return `0${Object.keys(units).at(-1)}`;
 }
 
 function toSafeInteger(value: number): number | undefined {

@@ -4,7 +4,11 @@ import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
-import type { LifecycleRule } from "../../../gateway/s3/protocol/lifecycle.ts";
+import {
+  createPrefixRule,
+  hasOtherFilters,
+  type LifecycleRule,
+} from "../../../gateway/s3/protocol/lifecycle.ts";
 import { readInput } from "../../args/map-file.ts";
 import { parseCount, parsePositive } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
@@ -89,14 +93,7 @@ async function updateLifecycle(
   if (!off) {
     const rule: LifecycleRule = {
       // The server assigns an ID.
-      id: "",
-      isEnabled: true,
-      filter: { prefix, tags: [] },
-      hasLegacyPrefix: false,
-      expirationDays: days,
-      noncurrentDays: versionDays,
-      abortDays: uploadDays,
-      removesDeleteMarkers: false,
+      ...createPrefixRule("", flags),
       transitions: storageClass
         ? [false, true].map((isNoncurrent) => ({
             storageClass,
@@ -118,10 +115,6 @@ async function updateLifecycle(
     ? bucketLifecycle.remove(client, url)
     : bucketLifecycle.put(client, url, rules));
   return rules;
-}
-
-function hasOtherFilters({ filter }: LifecycleRule): boolean {
-  return filter.tags.length > 0 || (filter.sizeGreaterThan ?? filter.sizeLessThan) !== undefined;
 }
 
 function describeRule({ bucket }: S3Url, rule: LifecycleRule): string {

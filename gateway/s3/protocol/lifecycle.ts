@@ -124,6 +124,33 @@ export interface LifecycleVersion extends LifecycleObject {
   readonly isOnlyVersion: boolean;
 }
 
+/** Returns an enabled rule that expires objects, old versions and uploads by prefix and age. */
+export function createPrefixRule(
+  id: string,
+  rule: {
+    readonly prefix?: string | undefined;
+    readonly days?: number | undefined;
+    readonly versionDays?: number | undefined;
+    readonly uploadDays?: number | undefined;
+  },
+): LifecycleRule {
+  return {
+    id,
+    isEnabled: true,
+    filter: { prefix: rule.prefix ?? "", tags: [] },
+    hasLegacyPrefix: false,
+    expirationDays: rule.days,
+    noncurrentDays: rule.versionDays,
+    abortDays: rule.uploadDays,
+    removesDeleteMarkers: false,
+  };
+}
+
+/** Whether the rule filters by tag or size, and not only by prefix. */
+export function hasOtherFilters({ filter }: LifecycleRule): boolean {
+  return filter.tags.length > 0 || (filter.sizeGreaterThan ?? filter.sizeLessThan) !== undefined;
+}
+
 export function expiresVersions(rule: LifecycleRule): boolean {
   const { expirationDays, expiresAtMs, noncurrentDays, removesDeleteMarkers } = rule;
   return removesDeleteMarkers || (expirationDays ?? expiresAtMs ?? noncurrentDays) !== undefined;

@@ -42,19 +42,21 @@ async function expectNoChange(file: object, error: object, options = {}) {
 function declareAll(name: string) {
   return {
     users: {
-      [name]: { groups: ["staff"], quota: "1G", policy: policyFor("s3:*"), keys: [keyOf(name)] },
+      [name]: { groups: ["staff"], quota: "1GiB", policy: policyFor("s3:*"), keys: [keyOf(name)] },
     },
     buckets: {
       [name]: {
         owner: name,
         versioning: true,
         history: "1h",
-        quota: "5M",
+        quota: "5MiB",
         grants: [{ group: "staff", access: "read", prefix: "a/" }],
         lifecycle: [{ prefix: "tmp/", days: 3 }],
       },
     },
-    volumes: { [name]: { size: "1M", history: "off", bandwidth: "1M", clients: { vm: "write" } } },
+    volumes: {
+      [name]: { size: "1MiB", history: "off", bandwidth: "1MiB", clients: { vm: "write" } },
+    },
     fileSystems: { [name]: { clients: ["10.0.0.0/24"], history: "1h", readOnly: true } },
   };
 }
@@ -140,7 +142,7 @@ test("leaves omitted fields alone, and revokes what a declared list omits", asyn
   const printed = await cluster.print();
   expect(printed).toMatchObject(emptied);
   expect(printed).not.toHaveProperty("volumes.lists.clients.vm");
-  expect(printed).toHaveProperty("buckets.lists.quota", "5M");
+  expect(printed).toHaveProperty("buckets.lists.quota", "5MiB");
 });
 
 test("prints no lifecycle that a file cannot express, and keeps it", async () => {
@@ -161,7 +163,7 @@ describe("with existing data", () => {
     await runOperation(cluster.context, users.removeUser, { user: "gone" });
     await runOperation(cluster.context, users.createUser, { name: "hand", accessKey: "by-hand" });
     const { volumes } = await openVolumes(cluster.context);
-    await cluster.apply({ volumes: { claim: { size: "1M" } } });
+    await cluster.apply({ volumes: { claim: { size: "1MiB" } } });
     await volumes.catalog.update({ name: "claim" }, (volume) => ({ ...volume, owner: "csi" }));
     const { fileSystems } = await openFileSystems(cluster.context);
     await fileSystems.create("claim", { provisioner: "csi" });
@@ -261,10 +263,10 @@ describe("A22: access that an operator has withdrawn", () => {
 
   test("a user stays suspended", async () => {
     await cluster.apply({ users: { dan: { suspended: true } } });
-    await cluster.apply({ users: { dan: { suspended: false, quota: "1G" } } });
+    await cluster.apply({ users: { dan: { suspended: false, quota: "1GiB" } } });
     expect(await cluster.print()).toHaveProperty("users.dan", {
       suspended: true,
-      quota: "1G",
+      quota: "1GiB",
       keys: [],
     });
   });

@@ -4,7 +4,7 @@ import { checkHistoryPeriod } from "../../cluster/coordination/history-clock.ts"
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../../gateway/s3/access/acl.ts";
 import { storedAcl } from "../../gateway/s3/handlers/stored-settings.ts";
-import { type LifecycleRule, storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
+import { createPrefixRule, storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
 import { isBucketName } from "../../gateway/s3/protocol/names.ts";
 import { withHistory } from "../../gateway/store/bucket-history.ts";
 import type { BucketSetting } from "../../gateway/store/bucket-record.ts";
@@ -82,17 +82,6 @@ export function checkExpiryRule({ prefix, days, versionDays, uploadDays }: Expir
 
 function encodeRules(rules: readonly ExpiryRule[]): Uint8Array {
   rules.forEach(checkExpiryRule);
-  const stored = rules.map(
-    (rule, index): LifecycleRule => ({
-      id: `rule-${index + 1}`,
-      isEnabled: true,
-      filter: { prefix: rule.prefix ?? "", tags: [] },
-      hasLegacyPrefix: false,
-      expirationDays: rule.days,
-      noncurrentDays: rule.versionDays,
-      abortDays: rule.uploadDays,
-      removesDeleteMarkers: false,
-    }),
-  );
+  const stored = rules.map((rule, index) => createPrefixRule(`rule-${index + 1}`, rule));
   return encode(storedLifecycle, stored);
 }
