@@ -11,6 +11,7 @@ export interface IpRange {
 
 const IPV6_BITS = 128;
 const IPV4_PREFIX_BITS = 96;
+const IPV4_START = ipaddr.IPv6.parse("::ffff:0:0");
 
 export function parseIpRange(text: string): IpRange | undefined {
   const [, address = "", size] = /^([^/]*)(?:\/(\d{1,3}))?$/.exec(text) ?? [];
@@ -41,8 +42,9 @@ export function networkOf(address: string): string {
 
 /** AWS considers a range public if it is wider than /8 for IPv4 or /32 for IPv6. */
 export function isBroad({ start, bits }: IpRange): boolean {
-  const isV4 = bits >= IPV4_PREFIX_BITS && start.isIPv4MappedAddress();
-  return bits < (isV4 ? IPV4_PREFIX_BITS + 8 : 32);
+  // An IPv6 range such as ::/64 contains all mapped IPv4 addresses.
+  const hasIpv4 = start.match(IPV4_START, Math.min(bits, IPV4_PREFIX_BITS));
+  return bits < (hasIpv4 ? IPV4_PREFIX_BITS + 8 : 32);
 }
 
 /**

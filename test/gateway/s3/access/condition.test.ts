@@ -153,6 +153,9 @@ test.each([
   ["8.0.0.0/7", true],
   ["10.0.0.0/8", false],
   ["::/0", true],
+  ["::/64", true],
+  ["::ffff:10.0.0.0/95", true],
+  ["::1", false],
   ["2001:db8::/31", true],
   ["2001:db8::/32", false],
 ])("%s counts as public: %s", (text, expected) => {
