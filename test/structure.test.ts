@@ -197,7 +197,7 @@ const SHELLS = [
   /^cluster\/(?:auth\/key-file|kv\/(?:level-repair|level-store|sync-read-gate|vfs))\.ts$/,
   /^osd\/(?:daemon\/data-directory|store\/(?:disk-probe|store-platform))\.ts$/,
   // Processes and offline tools.
-  /^cluster\/runtime\/(?:real-|gc-tuning|http-port|kubernetes|machine-load|pino-log|standard-error)/,
+  /^cluster\/runtime\/(?:real-|gc-tuning|http-port|kubernetes|machine-load|pino-log|standard-(?:error|input))/,
   /^admin\/(?:daemon\/(?:admin-port|backup-main|main)|doctor\/bundle|recovery\/recover)\.ts$/,
   /^(?:block\/initiator\/|fs\/daemon\/nfs-process)/,
   // The journal, Kubernetes, and the host's name and addresses.

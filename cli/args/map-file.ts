@@ -1,9 +1,10 @@
 /** File input and output for commands, with errors that name the file. */
 
 import { spawnSync } from "node:child_process";
-import { readFileSync, readSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { isatty } from "node:tty";
 import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
+import { readChunk, readToEnd, STANDARD_INPUT } from "../../cluster/runtime/standard-input.ts";
 import { decodeBinary } from "../../crush/format/binary.ts";
 import { compileText } from "../../crush/format/text.ts";
 import { CrushError } from "../../crush/map/error.ts";
@@ -19,22 +20,20 @@ export function readMapFile(file: string): CrushMap {
 
 /** Reads a file, or standard input for "-". */
 export function readInput(file: string): Buffer {
-  return withFile(file, () => readFileSync(file === "-" ? 0 : file));
+  return withFile(file, () => (file === "-" ? readToEnd(STANDARD_INPUT) : readFileSync(file)));
 }
 
 /** "-" reads the secret from standard input, because other local users can see command lines. */
 export function readSecret(text: string, prompt = "Secret key"): string {
   if (text !== "-") return text;
-  // Accessing process.stdin would make the terminal non-blocking.
   if (!isatty(0)) return readInput("-").toString().trim();
   // Node restores the terminal's settings if it exits or is interrupted during the read.
   spawnSync("stty", ["-echo"], { stdio: [0] });
   process.stderr.write(`${prompt}: `);
-  const line = Buffer.alloc(4_096);
-  const length = readSync(0, line);
+  const line = readChunk(STANDARD_INPUT);
   spawnSync("stty", ["echo"], { stdio: [0] });
   process.stderr.write("\n");
-  return line.toString("utf8", 0, length).trim();
+  return line.toString().trim();
 }
 
 export function writeOutput(file: string, data: Uint8Array | string): void {

@@ -1,4 +1,5 @@
 /** `kelp user`: manages S3 users, their access keys, their policies and their quotas. */
+
 import { readFileSync } from "node:fs";
 import { Argument, type Command, Option } from "@commander-js/extra-typings";
 import { runOperation } from "../../../admin/core/operation.ts";
@@ -37,6 +38,7 @@ import {
 } from "../../../cluster/base/operation-error.ts";
 import { USER_ROLES } from "../../../cluster/base/principal.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { readToEnd, STANDARD_INPUT } from "../../../cluster/runtime/standard-input.ts";
 import { readSecret } from "../../args/map-file.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
@@ -137,7 +139,7 @@ export function formatS3Quota({
 /** `file` may be "-" for standard input. */
 function readPolicy(file: string): string {
   try {
-    return readFileSync(file === "-" ? 0 : file, "utf8");
+    return (file === "-" ? readToEnd(STANDARD_INPUT) : readFileSync(file)).toString();
   } catch (cause) {
     throw usageError(`cannot read ${file}: ${messageOf(cause)}`, cause);
   }

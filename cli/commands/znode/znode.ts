@@ -6,6 +6,7 @@ import { COUNTER_MODES } from "../../../admin/znodes/import.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import { readToEnd, STANDARD_INPUT } from "../../../cluster/runtime/standard-input.ts";
 import type { WatchEvent, ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { ClientStatus } from "../../../cluster/zookeeper/client/status-feed.ts";
 import type { CreateMode, CreateOptions } from "../../../cluster/zookeeper/client/transaction.ts";
@@ -400,7 +401,8 @@ function readData(text: string | undefined, file: string | undefined): Uint8Arra
   if (text !== undefined && file !== undefined) {
     throw usageError("the data argument cannot be used with --file");
   }
-  if (text === "-" || file === "-") return withFile("standard input", () => readFileSync(0));
+  if (text === "-" || file === "-")
+    return withFile("standard input", () => readToEnd(STANDARD_INPUT));
   if (file !== undefined) return withFile(file, () => readFileSync(file));
   return text === undefined ? undefined : utf8(text);
 }
