@@ -13,6 +13,7 @@ import {
 import { ServiceError } from "../../gateway/service-error.ts";
 import { OperationContext } from "../core/context.ts";
 import { runOperation } from "../core/operation.ts";
+import { editBucket } from "../s3/bucket-settings.ts";
 import { addMarkers } from "../s3/declared-keys.ts";
 import type { Change } from "./change-list.ts";
 import { type DeclarationFile, formatProblems } from "./file.ts";
@@ -64,6 +65,10 @@ export async function applyDeclaration(
     throw new OperationError("REJECTED", `${message}\n  ${hint}`, { reason: "LESS_PROTECTION" });
   }
   await addMarkers(session, markers);
+  // A killed run may have changed a bucket's record, which the plan compares, but not its shards.
+  for (const name of Object.keys(buckets))
+    if (state.buckets.has(name))
+      await editBucket(context, name, (store, bucket) => store.finishChange(bucket));
   for (const [index, change] of changes.entries()) {
     caller.signal?.throwIfAborted();
     await change.run(context).catch((error: unknown) => {

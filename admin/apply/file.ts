@@ -1,6 +1,6 @@
 /** Reads and validates the file of `kelp apply`, and the secrets that it refers to. */
 import { createHmac } from "node:crypto";
-import { closeSync, openSync, readSync } from "node:fs";
+import { closeSync, openSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import {
   type Document,
@@ -17,6 +17,7 @@ import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { formatBytes, sanitize, truncate } from "../../cluster/base/format.ts";
 import { isOperationError, isSystemError, usageError } from "../../cluster/base/operation-error.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
+import { readToEnd, STANDARD_INPUT } from "../../cluster/runtime/standard-input.ts";
 import { formatUnknownName } from "../view/did-you-mean.ts";
 import { findProblem } from "../view/json-schema.ts";
 import {
@@ -67,20 +68,19 @@ function requireSecret(text: string | undefined, origin: string): string {
 function readText(file: string | 0, maxBytes: number): string {
   const name = file === 0 ? "standard input" : file;
   if (name.includes("\0")) throw usageError("a path must not contain a null character");
-  const buffer = Buffer.allocUnsafe(maxBytes + 1);
-  let length = 0;
+  let content: Buffer;
   let descriptor: number | undefined;
   try {
-    descriptor = file === 0 ? 0 : openSync(file, "r");
-    for (let count = 1; count > 0 && length <= maxBytes; length += count)
-      count = readSync(descriptor, buffer, length, buffer.length - length, null);
+    descriptor = file === 0 ? STANDARD_INPUT : openSync(file, "r");
+    content = readToEnd(descriptor, maxBytes);
   } catch (error) {
     throw isSystemError(error) ? usageError(`cannot read ${name}: ${error.code}`, error) : error;
   } finally {
     if (descriptor) closeSync(descriptor);
   }
-  if (length > maxBytes) throw usageError(`${name} is larger than ${formatBytes(maxBytes)}`);
-  return buffer.toString("utf8", 0, length);
+  if (content.length > maxBytes)
+    throw usageError(`${name} is larger than ${formatBytes(maxBytes)}`);
+  return content.toString();
 }
 
 export function parseDeclaration(
@@ -205,8 +205,10 @@ function convert(schema: ParsedSchema, value: unknown, path: FieldPath, job: Con
     const expected = Object.hasOwn(properties, name) ? properties[name] : additionalProperties;
     if (expected) return [name, convert(expected, member, [...path, name], job)];
     if (job.problems.length > MAX_LISTED_PROBLEMS) return [];
-    const shown = truncate(name, MAX_NAME_WIDTH);
-    report(formatUnknownName({ kind: "field" }, shown, Object.keys(properties)), [...path, name]);
+    // Without a space after the colon, `{ secretKey:VALUE }` makes the secret part of the name.
+    const shown = truncate(name.replace(/([\s:=]).+/s, "$1..."), MAX_NAME_WIDTH);
+    const at = [...path, /[\s:=]/.test(name) ? shown : name];
+    report(formatUnknownName({ kind: "field" }, shown, Object.keys(properties)), at);
     return [];
   });
   for (const name of required)

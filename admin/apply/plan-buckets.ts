@@ -37,6 +37,7 @@ import {
   planHistory,
   Subject,
 } from "./change-list.ts";
+import { isManagedUser } from "./plan-users.ts";
 import type { Declaration, DeclaredBucket, DeclaredGrant } from "./schema.ts";
 import type { ClusterState } from "./state.ts";
 
@@ -62,6 +63,8 @@ export function planBuckets(
     // Reject other spellings, so that two entries cannot name the same bucket.
     if (name.includes("/") || formatBucketName(parseBucketName(name)) !== name)
       subject.refuse("invalid bucket name: use NAME or TENANT:NAME");
+    if (owner !== undefined && isManagedUser(owner))
+      subject.at("owner").refuse(`a provisioner manages user ${owner.name} and its buckets`);
     if (current !== undefined) {
       if (current.owner !== (owner?.id ?? declared.owner))
         subject.at("owner").refuse(`the bucket belongs to ${current.owner}; choose another name`);

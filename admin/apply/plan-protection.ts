@@ -72,6 +72,10 @@ export function planBackups(
       subject.at("enabled").change("disable", run, { lowersProtection: true });
     return;
   }
+  if (declared.enabled === undefined && current?.isEnabled === false) {
+    subject.skip("stay disabled; declare enabled: true to enable them again");
+    return;
+  }
   const old = current
     ? toScheduleView(current)
     : { ...DEFAULT_SCHEDULE, verifyMs: DEFAULT_VERIFY_MS, isKeySaved: false };
@@ -109,12 +113,11 @@ export function planBackups(
   const run = async (context: OperationContext) => {
     const settings = { ...input, verifyMs: declared.verifyEvery, isLocked: declared.lock };
     const { isLocked } = await runOperation(context, enableBackups, settings);
-    if (!declared.lock || isLocked) return;
+    if (!next.isLocked || isLocked) return;
     const problem = `backups are enabled, but ${target} does not enforce object lock`;
     throw errorWithHint("REJECTED", problem, "Use another bucket, or declare lock: false.");
   };
-  const stopsVerifying = next.verifyMs === 0 && old.verifyMs > 0;
-  const lowersProtection = current !== undefined && Boolean(isWeaker(next, old) || stopsVerifying);
+  const lowersProtection = current !== undefined && Boolean(isWeaker(next, old));
   subject.change(differences.join(", "), run, { lowersProtection });
 }
 

@@ -23,13 +23,12 @@ export async function describeCluster(context: OperationContext) {
 
 /** Omits what provisioners manage, and what is being removed or imported. */
 function describeState(state: ClusterState) {
-  const names = new Map(state.users.values().map(({ id, name }) => [id, name]));
+  const usersById = new Map(state.users.values().map((user) => [user.id, user]));
   return {
     users: describeAll(state.users, describeUser),
-    buckets: describeAll(state.buckets, (bucket) => ({
-      owner: names.get(bucket.owner) ?? bucket.owner,
-      ...describeBucket(bucket, state.users),
-    })),
+    buckets: describeAll(state.buckets, (bucket) =>
+      describeBucket(bucket, usersById.get(bucket.owner), state.users),
+    ),
     volumes: describeAll(state.volumes, describeVolume),
     fileSystems: describeAll(state.fileSystems, describeFileSystem),
     remotes: describeAll(state.remotes, ({ url, region, ca }) => ({ url, region, ca })),
@@ -70,9 +69,15 @@ function describeUser(user: User) {
   };
 }
 
-function describeBucket(bucket: StoredBucket, users: ClusterState["users"]) {
+function describeBucket(
+  bucket: StoredBucket,
+  owner: User | undefined,
+  users: ClusterState["users"],
+) {
+  if (owner !== undefined && isManagedUser(owner)) return undefined;
   const quota = readSetting(bucket, "quota", storedQuota);
   return {
+    owner: owner?.name ?? bucket.owner,
     versioning: bucket.versioning === "enabled",
     history: formatExactPeriod(readHistory(bucket).periodMs),
     quota: formatSize(quota?.bytesMax),

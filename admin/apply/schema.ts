@@ -182,7 +182,7 @@ const subjects = (description: string) => json.array(text, { maxItems: MAX_EXCLU
 const backups = mapping(
   {},
   {
-    enabled: flag("Defaults to true. If false, the other fields are ignored."),
+    enabled: flag("Defaults to true for new backups. Disabled backups ignore the other fields."),
     target: json.string({ maxLength: 512, description: "REMOTE/BUCKET[/PREFIX]" }),
     every: duration("The time between backups."),
     keep: duration("How long each backup is kept."),

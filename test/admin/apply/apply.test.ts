@@ -1,11 +1,14 @@
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { applyDeclaration } from "../../../admin/apply/apply.ts";
+import { enableBackups } from "../../../admin/backup/enable.ts";
 import { OperationContext } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";
 import { openFileSystems } from "../../../admin/files/file-systems.ts";
 import { putDeclaredKey } from "../../../admin/s3/declared-keys.ts";
+import { openIndex } from "../../../admin/s3/gateway.ts";
 import * as users from "../../../admin/s3/users.ts";
 import { openVolumes } from "../../../admin/volumes/volumes.ts";
+import { BucketIndex } from "../../../gateway/store/bucket-index.ts";
 import { userPath } from "../../../gateway/users/user-journal.ts";
 import { startHttp } from "../alerts/receivers.ts";
 import { signingClient } from "../api/api-client.ts";
@@ -108,8 +111,46 @@ test("creates everything once, prints it, and shows no secret", async () => {
     { enabled: false },
   ])
     await expectNoChange({ ...file, backups: weaker }, LESS_PROTECTION);
+  await cluster.apply({ backups: { verifyEvery: "off" } }, ALLOW);
+  expect(await cluster.apply({ backups: { verifyEvery: "90d" } })).toMatchObject({ changed: true });
+
   await cluster.apply({ backups: { enabled: false } }, ALLOW);
   expect(await cluster.apply(await cluster.print())).toMatchObject({ changed: false });
+  expect(await cluster.apply({ backups: { keep: "40d" } })).toMatchObject({
+    changed: false,
+    skipped: [expect.stringContaining("backups")],
+  });
+  await cluster.apply({ backups: { enabled: true, target: "vault/locked", lock: true } }, ALLOW);
+  expect(await cluster.print()).toMatchObject({ backups: { enabled: true, lock: true } });
+  await expectNoChange({ backups: { lock: false } }, LESS_PROTECTION);
+  // The operation drops the lock if the remote no longer enforces it.
+  const { run } = enableBackups;
+  const spy = vi.spyOn(enableBackups, "run").mockImplementationOnce(async (...args) => ({
+    ...(await run(...args)),
+    isLocked: undefined,
+  }));
+  onTestFinished(() => spy.mockRestore());
+  await expect(cluster.apply({ backups: { keep: "40d" } })).rejects.toMatchObject({
+    code: "REJECTED",
+  });
+  await cluster.apply({ backups: { enabled: false } }, ALLOW);
+});
+
+test("A23: a repeated run completes a change that did not reach the index shards", async () => {
+  const grants = [{ user: "guest", access: "write" }];
+  await cluster.apply({ buckets: { halfway: { owner: "owner", grants } } });
+  const file = { buckets: { halfway: { owner: "owner", grants: [] } } };
+  const spy = vi.spyOn(BucketIndex.prototype, "configure").mockImplementation(async (settings) => {
+    if (settings.generation > 1) throw new Error("killed");
+  });
+  await expect(cluster.apply(file).finally(() => spy.mockRestore())).rejects.toThrow("killed");
+  const { buckets } = await openIndex(cluster.context);
+  const { index, generation } = await buckets.get({ tenant: "", name: "halfway" });
+  const readGenerations = () => Array.fromAsync(index.shards(), ({ header }) => header.generation);
+  await cluster.apply(file, { isDryRun: true });
+  expect(await readGenerations()).toEqual([generation - 1]);
+  expect(await cluster.apply(file)).toMatchObject({ changed: false });
+  expect(await readGenerations()).toEqual([generation]);
 });
 
 test("A23: a run that stops after any change can be repeated without a flag", async () => {
@@ -167,12 +208,25 @@ describe("with existing data", () => {
     await volumes.catalog.update({ name: "claim" }, (volume) => ({ ...volume, owner: "csi" }));
     const { fileSystems } = await openFileSystems(cluster.context);
     await fileSystems.create("claim", { provisioner: "csi" });
+    await cluster.apply({ users: { managed: {} }, buckets: { claim: { owner: "managed" } } });
+    await users
+      .openUsers(cluster.context)
+      .update("managed", (user) => ({ ...user, managedBy: "old" }));
   });
+
+  test("does not print what a provisioner manages", async () => {
+    const printed = await cluster.print();
+    for (const path of ["users.managed", "buckets.claim", "volumes.claim", "fileSystems.claim"])
+      expect(printed).not.toHaveProperty(path);
+  });
+
   const bucket = (fields: object) => ({ buckets: { old: { owner: "old", ...fields } } });
 
   test.each<[string, object]>([
     ["a smaller volume", { volumes: { old: { size: "512K" } } }],
     ["another owner's bucket", bucket({ owner: "guest", grants: [] })],
+    ["a managed user's bucket", { buckets: { claim: { owner: "managed", grants: [] } } }],
+    ["a new bucket of a managed user", { buckets: { extra: { owner: "managed" } } }],
     ["a provisioner's volume", { volumes: { claim: { size: "2M" } } }],
     ["a provisioner's file system", { fileSystems: { claim: { clients: [] } } }],
     ["another user's key", { users: { guest: { keys: [keyOf("by-hand")] } } }],
@@ -185,7 +239,7 @@ describe("with existing data", () => {
     ["a second name of a bucket", { buckets: { ":old": { owner: "old" } } }],
     ["an unknown grantee", bucket({ grants: [{ user: "nobody", access: "read" }] })],
     ["an invalid client", { fileSystems: { old: { clients: ["everyone"] } } }],
-    ["an unknown remote", { backups: { target: "nowhere/backups" } }],
+    ["an unknown remote", { backups: { enabled: true, target: "nowhere/backups" } }],
     ["an invalid alert", { alerts: { mail: { url: { env: SECRET } } } }],
   ])("A23: refuses %s, even with the flag", (_, file) =>
     expectNoChange(file, { code: "REJECTED", message: expect.not.stringContaining(SECRET) }, ALLOW),
@@ -200,6 +254,7 @@ describe("with existing data", () => {
     ["a volume's shorter history", { volumes: { old: { history: "off" } } }],
     ["a file system's shorter history", { fileSystems: { old: { history: "30m" } } }],
     ["a file system for everyone", { fileSystems: { old: { clients: ["0.0.0.0/0"] } } }],
+    ["all of IPv4 as an IPv6 range", { fileSystems: { old: { clients: ["::/64"] } } }],
     ["a writable file system", { fileSystems: { old: { readOnly: false } } }],
     ["another policy", { users: { old: { policy: policyFor("s3:GetObject") } } }],
     ["a higher role", { users: { guest: { role: "admin" } } }],

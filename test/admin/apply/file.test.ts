@@ -86,6 +86,11 @@ test.each([
   expect(message).not.toContain(SECRET);
 });
 
+test.each([":", " ", "="])("does not quote a secret that %j joins to its field", (separator) => {
+  const message = rejectionOf(`alerts: { chat: { password${separator}${SECRET} } }`);
+  expect(message).not.toContain(SECRET);
+});
+
 const repeat = (name: string, count: number) => `[${Array(count).fill(`*${name}`).join()}]`;
 
 test.each(
