@@ -1,5 +1,8 @@
 /** Reads what a file can declare. Anything that cannot be read is an error, and never absent. */
 import type { VolumeRecord } from "../../block/volume/record.ts";
+import { withDeadline } from "../../cluster/base/clock.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { formatDuration } from "../../cluster/base/format.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import type { Remote } from "../../gateway/remotes/remote.ts";
@@ -8,6 +11,7 @@ import { readBucket, type StoredBucket } from "../../gateway/store/bucket-record
 import { newUser, type User } from "../../gateway/users/user.ts";
 import type { Destination } from "../alerts/destination.ts";
 import { readDestinations } from "../alerts/destination-store.ts";
+import { OSD_TIMEOUT_MS } from "../cluster/cluster.ts";
 import type { OperationContext } from "../core/context.ts";
 import { defineOperation } from "../core/operation.ts";
 import { openFileSystems } from "../files/file-systems.ts";
@@ -59,8 +63,8 @@ export const readState = defineOperation({
     for (const id of input.userIds)
       if (await store.isRetired(newUser({ name: id, createdMs: 0 }))) retiredIds.add(id);
     const hasGatewayPools = await checkGatewayPools(context);
-    const { catalog } = (await openVolumes(context)).volumes;
-    const volumes = await Array.fromAsync(catalog.listVisible());
+    const volumes = await waitForOsds(context, "volumes", listVolumes(context));
+    const fileSystems = await waitForOsds(context, "file systems", listFileSystems(context));
     return {
       users: byName(users),
       retiredIds,
@@ -70,13 +74,34 @@ export const readState = defineOperation({
       buckets: hasGatewayPools ? await readBuckets(context, input.buckets) : new Map(),
       remotes: byName(hasGatewayPools ? await (await openRemotes(context)).list() : []),
       volumes: byName(volumes),
-      fileSystems: byName(await (await openFileSystems(context)).fileSystems.list()),
+      fileSystems: byName(fileSystems),
       alerts: byName(await readDestinations(session)),
       backups: await readPlan(session.client),
     };
   },
   audit: "read-only",
 });
+
+async function listVolumes(context: OperationContext): Promise<VolumeRecord[]> {
+  return await Array.fromAsync((await openVolumes(context)).volumes.catalog.listVisible());
+}
+
+async function listFileSystems(context: OperationContext) {
+  return await (await openFileSystems(context)).fileSystems.list();
+}
+
+/** The catalogs of volumes and file systems would wait indefinitely for an OSD that is down. */
+async function waitForOsds<T>(
+  { session, clock }: OperationContext,
+  noun: string,
+  read: Promise<T>,
+) {
+  const { timeoutMs = OSD_TIMEOUT_MS } = session;
+  const result = await withDeadline(read, timeoutMs, clock);
+  if (result !== undefined) return result;
+  const problem = `cannot list the ${noun}: no response within ${formatDuration(timeoutMs)}`;
+  throw new ClusterError("TIMEOUT", problem);
+}
 
 function byName<T extends { readonly name: string }>(items: readonly T[]): Map<string, T> {
   return new Map(items.map((item) => [item.name, item]));

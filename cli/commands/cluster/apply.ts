@@ -7,8 +7,7 @@ import { describeCluster } from "../../../admin/apply/print.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
-import { withContext } from "../../connect/controller.ts";
-import { addQueryOptions } from "../../connect/coordinator.ts";
+import { addOsdOptions, withContext } from "../../connect/controller.ts";
 import { print, printJson, writeOut } from "../../output/output.ts";
 import { wrapLine } from "../../output/text.ts";
 
@@ -35,7 +34,7 @@ export function registerApply(program: Command): void {
 }
 
 function declareApply(program: Command) {
-  return addQueryOptions(subcommand(program, "apply", "set up users and storage from a file"))
+  return addOsdOptions(subcommand(program, "apply", "set up users and storage from a file"))
     .option("-f, --file <file>", "the YAML file; - for standard input")
     .option("--dry-run", "show the differences, without changing anything")
     .option("--allow-less-protection", "allow new expiry, shorter history and the like")

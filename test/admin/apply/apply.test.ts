@@ -345,6 +345,17 @@ test("A23: an unreadable user is an error, and not absent", async () => {
   await expect(cluster.print()).rejects.toThrow("guest");
 });
 
+test("A23: a catalog that does not respond is an error, and not empty", async () => {
+  const { fileSystems } = await openFileSystems(cluster.context);
+  const spy = vi
+    .spyOn(Object.getPrototypeOf(fileSystems), "list")
+    .mockReturnValue(new Promise(() => {}));
+  onTestFinished(() => spy.mockRestore());
+  const { session, caller } = cluster.context;
+  const context = new OperationContext({ ...session, timeoutMs: 500 }, caller);
+  await expect(applyDeclaration(context, parseFile({}))).rejects.toMatchObject({ code: "TIMEOUT" });
+});
+
 test("only an admin credential may apply a file", async () => {
   const context = new OperationContext(cluster.context.session, { role: "gateway", author: "eve" });
   await expect(applyDeclaration(context, parseFile({}))).rejects.toMatchObject({ code: "DENIED" });
