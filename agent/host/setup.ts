@@ -3,7 +3,8 @@
  * cluster has granted. The first host admits itself, through a temporary monitor or controller.
  *
  * Until host.json exists, the host's secret is kept in a marker file. A second run finds it there,
- * and is granted the same host and OSDs again.
+ * and is granted the same host and OSDs again. A second, empty marker remains until the daemons have
+ * started and the result is printed, so that a repeated setup can be told from an interrupted one.
  *
  * The applicant is the host's request to be admitted. The grant is the cluster's response: the
  * host's ID, keys and OSDs (see join-protocol.ts). The layout is the contents of host.json. The
@@ -111,6 +112,7 @@ const MONITOR_WAIT_MS = 60_000;
 
 const FIRST_HOST_ID = 1;
 const MARKERS = ["bootstrap.pending", "join.pending"] as const;
+const START_MARKER = "start.pending";
 /** A setting that every new cluster starts with. */
 const HISTORY = { who: "global", name: "default-history", text: "7d" } as const;
 
@@ -525,6 +527,7 @@ export async function completeSetup(
       layout = await asUser(disk.owner, () => installOsd(layout, disk, osd));
     }
     await asUser(owner, async () => {
+      await writeDurableFile(join(directory, START_MARKER), "");
       await writeLayout(directory, layout);
       await rm(marker);
     });
@@ -537,6 +540,15 @@ export async function completeSetup(
   } finally {
     lock.abort();
   }
+}
+
+/** Whether the command that wrote host.json has yet to start the daemons or to print its result. */
+export function isSetupUnfinished(directory: string): boolean {
+  return existsSync(join(directory, START_MARKER));
+}
+
+export function markSetupFinished(directory: string): Promise<void> {
+  return asUser(findHostOwner(directory), () => rm(join(directory, START_MARKER), { force: true }));
 }
 
 async function saveKeys(directory: string, host: string, grant: Grant): Promise<void> {

@@ -138,25 +138,26 @@ function resolveExisting(path: string): Promise<string> {
 
 /**
  * Installs or updates the units. Unless the service is running, also gives the host's directory and
- * disks to the user kelp, and starts the service.
+ * disks to the user kelp, and starts the service. Returns false if it was running with these units.
  */
-export async function installUnit(directory: string, layout: Layout): Promise<void> {
+export async function installUnit(directory: string, layout: Layout): Promise<boolean> {
   await requirePersistent([directory, ...listDisks(layout)]);
   const isActive = isServiceActive();
   if (!isActive && (await findServicePid(directory)) !== undefined) {
     throw usageError("the daemons are running outside systemd; stop them with kelp down first");
   }
-  await writeUnits(directory, layout);
+  const hasNewUnits = await writeUnits(directory, layout);
   if (!isActive) {
     const handOver = (path: string) => runTool(["chown", "-R", "--", `${USER}:`, path]);
     handOver(directory);
     for await (const disk of openOsdDisks(layout)) handOver(disk);
   }
   runTool(["systemctl", "enable", "--now", UNIT]);
+  return hasNewUnits || !isActive;
 }
 
-/** Creates the units and their users. */
-async function writeUnits(directory: string, layout: Layout): Promise<void> {
+/** Creates the units and their users. Returns false if every unit already had its settings. */
+async function writeUnits(directory: string, layout: Layout): Promise<boolean> {
   const unit = formatUnit(kelpProgram(), directory, layout);
   const units = new Map([
     ...SERVICE_ROLES.flatMap((role) => formatServerUnits(role, directory, layout)),
@@ -171,11 +172,20 @@ async function writeUnits(directory: string, layout: Layout): Promise<void> {
     const account = ["--home-dir", directory, "--shell", "/usr/sbin/nologin", user];
     runTool(["useradd", "--system", "--user-group", "--no-create-home", ...account]);
   }
+  const isChanged = [...units].some(([name, text]) => !hasSettings(name, text));
   for (const [name, text] of units) {
     const path = join(UNIT_DIRECTORY, name);
     await withDirectoryErrors(path, () => writeDurableFile(path, text, { mode: WORLD_READABLE }));
   }
   runTool(["systemctl", "daemon-reload"]);
+  return isChanged;
+}
+
+/** Ignores the copy of the layout, which also differs after a change of the monitors. */
+function hasSettings(name: string, text: string): boolean {
+  const path = join(UNIT_DIRECTORY, name);
+  const settingsOf = (unit: string) => unit.split(LAYOUT_COMMENT)[0];
+  return existsSync(path) && settingsOf(readFileSync(path, "utf8")) === settingsOf(text);
 }
 
 /**

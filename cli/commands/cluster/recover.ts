@@ -15,6 +15,7 @@ import {
   selectSnapshot,
 } from "../../../admin/recovery/select-snapshot.ts";
 import { recoverHost } from "../../../agent/host/rejoin.ts";
+import { markSetupFinished } from "../../../agent/host/setup.ts";
 import {
   findHostOwner,
   listStores,
@@ -113,9 +114,10 @@ async function recoverJoinedHost(others: readonly string[], flags: RecoverFlags)
     const options = { ...flags, disk, directory, keyring, notify };
     return await recoverHost({ ...options, rebuild: rebuildAndReport });
   };
-  await startHost(flags, setUp, { isRejoin: true }).catch((error: unknown) => {
+  const host = await startHost(flags, setUp, { isRejoin: true }).catch((error: unknown) => {
     throw toUsageError(error);
   });
+  await markSetupFinished(host.directory);
 }
 
 async function recoverToFile(

@@ -14,7 +14,9 @@ import { installResealUnits } from "../../../agent/host/disk-keys.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
 import {
   bootstrapHost,
+  isSetupUnfinished,
   joinHost,
+  markSetupFinished,
   type SetupOptions,
   waitForDaemons,
 } from "../../../agent/host/setup.ts";
@@ -106,7 +108,8 @@ export function registerBootstrap(program: Command): void {
     .description(
       "Create a cluster with this machine as its first host. Starts a monitor, an OSD for " +
         "each disk, and S3, block and NFS servers in the background. Prints S3 keys and the " +
-        "kelp join command for the other hosts. If it is interrupted, run it again.",
+        "kelp join command for the other hosts. If it is interrupted, run it again. Once it " +
+        "has finished, repeating it only starts stopped daemons, and prints no keys or token.",
     )
     .requiredOption(
       "--address <ip>",
@@ -133,7 +136,15 @@ export function registerBootstrap(program: Command): void {
         erasure = await chooseProfile(mounted);
         return await bootstrapHost({ ...mounted, erasure });
       });
-      await printSummary(host.directory, host.layout, { ...flags, erasure });
+      const { directory, layout } = host;
+      const profile = erasure;
+      if (profile)
+        await withContext({ dir: directory }, async (context) =>
+          requireProfile(await context.map(), profile),
+        );
+      if (host.isRepeated) return await printRepeat(host, flags);
+      await printSummary(directory, layout, { ...flags, erasure });
+      await markSetupFinished(directory);
     });
 }
 
@@ -165,7 +176,7 @@ export function registerJoin(program: Command): void {
       const setUp = token.host
         ? (await import("../../../agent/host/rejoin.ts")).rejoinHost
         : joinHost;
-      const { layout } = await startHost(
+      const host = await startHost(
         flags,
         async (directory) => {
           const options = { ...flags, directory, notify };
@@ -176,21 +187,43 @@ export function registerJoin(program: Command): void {
         },
         { isRejoin: token.host !== undefined },
       );
-      const { address, member, daemons } = layout;
-      const { name } = member;
-      const endpoints = endpointsOf(layout);
-      await print(flags, { name, address, daemons, ...endpoints }, (_, { paint }) => [
+      if (host.isRepeated) return await printRepeat(host, flags);
+      const { layout } = host;
+      await print(flags, describeHost(host), ({ name, address }, { paint }) => [
         `${paint("good", "Joined")} as ${name} after ${formatDuration(performance.now())}.\n`,
         ...formatFields([
           ["  address", address],
           ...osdsOf(layout).map(({ name, disk = "" }) => [`  ${name}`, disk] as const),
-          ...Object.entries(endpoints).flatMap(([kind, url]) =>
+          ...Object.entries(endpointsOf(layout)).flatMap(([kind, url]) =>
             url ? [[`  ${kind.toUpperCase()}`, url] as const] : [],
           ),
         ]),
         `\n${describeRestart(flags)}\n`,
       ]);
+      await markSetupFinished(host.directory);
     });
+}
+
+interface StartedHost {
+  readonly directory: string;
+  readonly layout: JoinedLayout;
+  /** True if an earlier run has finished the setup. */
+  readonly isRepeated: boolean;
+  /** False if the setup is repeated, and its daemons were running as requested. */
+  readonly changed: boolean;
+}
+
+function describeHost({ layout, changed }: StartedHost) {
+  const { member, address, daemons } = layout;
+  return { changed, name: member.name, address, daemons, ...endpointsOf(layout) };
+}
+
+function printRepeat(host: StartedHost, flags: SetupFlags): Promise<void> {
+  const outcome = host.changed ? describeRestart(flags) : "Nothing was changed.";
+  return print(flags, describeHost(host), ({ name }) => [
+    `${name} is already set up. ${outcome}\n`,
+    "To get a token for another host, run: kelp host add\n",
+  ]);
 }
 
 async function readToken(argument: string | undefined, tokenFile?: string): Promise<JoinToken> {
@@ -208,7 +241,10 @@ async function readToken(argument: string | undefined, tokenFile?: string): Prom
   throw usageError("the token is malformed; copy all of it, or run kelp host add for another");
 }
 
-/** Sets the host up, starts its daemons unless they are running, and waits until they are ready. */
+/**
+ * Sets the host up, starts its daemons unless they are running, and waits until they are ready. The
+ * caller then calls `markSetupFinished`.
+ */
 export async function startHost(
   flags: Pick<SetupOptions, "disk" | "metadataDisk"> & {
     dir?: string | undefined;
@@ -216,7 +252,7 @@ export async function startHost(
   },
   setUp: (directory: string) => Promise<JoinedLayout>,
   { isRejoin = false } = {},
-) {
+): Promise<StartedHost> {
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);
   flags.systemd ??= usesSystemdByDefault(directory);
   if (flags.systemd) {
@@ -229,14 +265,23 @@ export async function startHost(
   for (const warning of await listSystemDiskWarnings(listDataDisks(layout))) notify(warning);
   if (isRoot() && listDisks(layout).some(isManagedPath))
     await installResealUnits(directory, layout.member.name);
-  notify(`starting the daemons of ${layout.member.name}`);
-  if (flags.systemd) await installUnit(directory, layout);
-  else if ((await findServicePid(directory)) === undefined) await startService(directory);
+  const isRepeated = !isSetupUnfinished(directory);
+  if (!isRepeated) notify(`starting the daemons of ${layout.member.name}`);
+  const hasStarted = await (flags.systemd
+    ? installUnit(directory, layout)
+    : ensureService(directory));
   const hint = `The daemons keep trying. Their logs are in ${join(directory, "log")}.`;
   const wait = { timeoutMs: START_TIMEOUT_MS, hint, progress: new DelayedProgress() };
   // After a disaster recovery, the servers may need data from hosts that have yet to rejoin.
   await waitForDaemons(directory, isRejoin ? { ...layout, daemons: osdsOf(layout) } : layout, wait);
-  return { directory, layout };
+  return { directory, layout, isRepeated, changed: !isRepeated || hasStarted };
+}
+
+/** Returns false if the daemons were already running. */
+async function ensureService(directory: string): Promise<boolean> {
+  if ((await findServicePid(directory)) !== undefined) return false;
+  await startService(directory);
+  return true;
 }
 
 /** A repeated bootstrap keeps the pool of the first run. */
@@ -268,7 +313,6 @@ async function printSummary(
   const summary = await withContext({ dir: directory }, async (context) => {
     const { session } = context;
     const { client, keyring } = session;
-    if (flags.erasure) requireProfile(await context.map(), flags.erasure);
     const key = await bootstrapCluster(client, {
       id: layout.cluster,
       keyring,
@@ -277,14 +321,15 @@ async function printSummary(
     // An interrupted bootstrap may be repeated without --encrypt.
     if (listDisks(layout).some((path) => findManagedDisk(path)?.sealedTo))
       await recordDiskEncryption(client);
-    const { token } = await runOperation(context, createJoinToken, {
+    const { token, id: tokenId } = await runOperation(context, createJoinToken, {
       roles: ["monitor", ...DEFAULT_TOKEN_ROLES],
       uses: 2,
       lifetimeMs: DEFAULT_TOKEN_LIFETIME_MS,
     });
     const reminders = await runOperation(context, listReminders, {});
     const info = await createConnectionInfo(session, directory, layout, key);
-    return { ...info, token, reminders, historyMs: (await readDefaultHistory(context)) ?? 0 };
+    const historyMs = (await readDefaultHistory(context)) ?? 0;
+    return { changed: true, ...info, token, tokenId, reminders, historyMs };
   });
   if (flags.json === true) return await printJson(summary);
   const { paint } = terminalOptions();

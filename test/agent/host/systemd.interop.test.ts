@@ -241,8 +241,8 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
         await vi.waitFor(() => run(check), WAIT);
       }
       await expect.poll(() => run("kelp s3 ls s3://photos"), WAIT).toContain("passwd");
-      const { s3, dashboard } = JSON.parse(await run(`kelp bootstrap --address ${ADDRESS} --json`));
-      expect([s3.endpoint, new URL(dashboard).hostname]).toEqual([`https://${name}`, name]);
+      for (const command of ["env", "dashboard"])
+        expect(await run(`kelp ${command}`)).toContain(`https://${name}`);
     });
 
     test("N8: a server cannot take the dashboard's port from a stopped monitor", async () => {
