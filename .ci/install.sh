@@ -109,6 +109,13 @@ install_openstack_release() {
     glance==33.0.0 'glance-store[swift,s3]==5.7.0' gunicorn==27.0.1
 }
 
+# For test/campaigns/story/ansible.interop.test.ts.
+install_ansible() {
+  export KELP_ANSIBLE_VENV=$SCRATCH/ansible
+  python3 -m venv "$KELP_ANSIBLE_VENV"
+  "$KELP_ANSIBLE_VENV/bin/pip" install --quiet ansible-core==2.22.1
+}
+
 # A recent Node for arm64 with its libraries. Debian 12 and 13 have older versions.
 unpack_arm64_node() {
   local mirror

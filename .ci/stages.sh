@@ -78,6 +78,12 @@ stage_devices() {
   stage_story "$@"
 }
 
+stage_ansible() {
+  install_debian_packages ssh
+  install_ansible
+  stage_story "$@"
+}
+
 stage_growth() {
   stage_story "$@"
 }

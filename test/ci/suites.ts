@@ -73,6 +73,7 @@ const FILE_STAGES: readonly (readonly [RegExp, Stage])[] = [
 
   [/\.browser\./, { name: "browser", run: "release", workers: 1, setupSeconds: 15 }],
   [/\/story\/devices\./, { name: "devices", run: "by name", setupSeconds: 60 }],
+  [/\/story\/ansible\./, { name: "ansible", run: "by name", setupSeconds: 90 }],
   [/\/story\/growth\./, { name: "growth", run: "by name", setupSeconds: 60 }],
   [/\/story\/.*\.interop\./, { name: "story", run: "release", setupSeconds: 60 }],
   [/\/upgrade\/packages\.interop\./, { name: "upgrade", run: "release", setupSeconds: 180 }],
