@@ -25,6 +25,8 @@ export type ChangeView = Pick<Change, "subject" | "action" | "lowersProtection">
 export interface ApplyOptions {
   readonly isDryRun?: boolean | undefined;
   readonly allowsLessProtection?: boolean | undefined;
+  /** Called once the file is accepted, before any change. */
+  readonly onStart?: () => Promise<void>;
   /** Called after each change is made. */
   readonly onChange?: (change: ChangeView) => void;
 }
@@ -41,7 +43,7 @@ export interface ApplyResult {
 export async function applyDeclaration(
   { session, caller: { confirm: _, ...caller } }: OperationContext,
   file: DeclarationFile,
-  { isDryRun, allowsLessProtection, onChange }: ApplyOptions = {},
+  { isDryRun, allowsLessProtection, onStart, onChange }: ApplyOptions = {},
 ): Promise<ApplyResult> {
   // Without `confirm`, operations refuse to shrink a volume, and lock backups only on request.
   const context = new OperationContext(session, caller);
@@ -64,6 +66,7 @@ export async function applyDeclaration(
     const hint = "If that is intended, add --allow-less-protection.";
     throw new OperationError("REJECTED", `${message}\n  ${hint}`, { reason: "LESS_PROTECTION" });
   }
+  await onStart?.();
   await addMarkers(session, markers);
   // A killed run may have changed a bucket's record, which the plan compares, but not its shards.
   for (const name of Object.keys(buckets))

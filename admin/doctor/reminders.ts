@@ -5,6 +5,7 @@ import { usageError } from "../../cluster/base/operation-error.ts";
 import { generationIdOf } from "../../cluster/coordination/key-rotation.ts";
 import { SAVED_KEY_PATH } from "../../cluster/coordination/paths.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { readStartupFile } from "../../cluster/coordination/startup-file.ts";
 import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import { readDestinations } from "../alerts/destination-store.ts";
 import { defineOperation } from "../core/operation.ts";
@@ -28,10 +29,14 @@ export const listReminders = defineOperation({
   output: json.array(json.object({ code: text, text, command: text })),
   async run(context) {
     const { client, keyring } = context.session;
-    // A cluster that `kelp up` runs gets no reminders. Only its agent has a UUID other than its
-    // host's name.
+    const problem = (await readStartupFile(client))?.problem;
+    const failures = problem
+      ? [{ code: "FILE_NOT_APPLIED", text: problem, command: "kelp apply -f FILE" }]
+      : [];
+    // A cluster that `kelp up` runs gets no other reminders. Only its agent has a UUID other than
+    // its host's name.
     const agents = await readRegistrations(client, "agent");
-    if ([...agents].some(([name, { uuid }]) => name !== uuid)) return [];
+    if ([...agents].some(([name, { uuid }]) => name !== uuid)) return failures;
     const saved = await readNode(client, SAVED_KEY_PATH);
     // With "discard", a damaged list counts as empty. Nothing is deleted.
     const destinations = await readDestinations({ client, keyring }, "discard");
@@ -40,7 +45,7 @@ export const listReminders = defineOperation({
       NO_ALERTS: destinations.some(({ kind }) => kind !== "heartbeat"),
       NO_BACKUPS: (await readPlan(client))?.isEnabled,
     };
-    const steps = REMINDERS.filter(({ code }) => !isDone[code]);
+    const steps = [...failures, ...REMINDERS.filter(({ code }) => !isDone[code])];
     const text = await readLayoutAdvice(context);
     return text ? [...steps, { code: "BETTER_LAYOUT", text, command: "kelp plan" }] : steps;
   },

@@ -33,15 +33,20 @@ export async function withBuckets(
   const session = { ...access, machine: REAL_MACHINE, label: "up", log: SILENT_LOG, onClose };
   try {
     await withRetries(access.client, () => loadRevocations(access));
-    const client = await openOsds({ session });
-    const newId = () => newGatewayId(session.machine);
-    await withControllerClient(session, (controller) =>
-      openPools({ zookeeper: access.client, client, controller, newId, isDataPoolOptional: true }),
-    );
+    await createGatewayPools(session);
     await work((await openIndex({ session })).buckets);
   } finally {
     for (const close of closers) await close();
   }
+}
+
+/** Creates the pools that the first gateway would create, unless they exist. */
+export async function createGatewayPools(session: Session): Promise<void> {
+  const client = await openOsds({ session });
+  const newId = () => newGatewayId(session.machine);
+  await withControllerClient(session, (controller) =>
+    openPools({ zookeeper: session.client, client, controller, newId, isDataPoolOptional: true }),
+  );
 }
 
 /** Creates the bucket for the user. Leaves an existing bucket and its policy unchanged. */

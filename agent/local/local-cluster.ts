@@ -16,6 +16,7 @@ import {
 import { requireFinishedUpgrade } from "../../cluster/coordination/cluster-node.ts";
 import { advertiseUrl, tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { recordStartWithoutFile } from "../../cluster/coordination/startup-file.ts";
 import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
@@ -130,6 +131,8 @@ export interface LocalClusterOptions {
   readonly keyring: Keyring;
   readonly supervisor: Pick<Supervisor, "run" | "waitForStartup">;
   readonly presets?: Presets;
+  /** Applies the file of `kelp up --apply`. The servers start only after it has resolved. */
+  readonly applyFile?: (() => Promise<void>) | undefined;
   readonly notify: (text: string) => void;
   readonly agent: Pick<LocalAgent, "register">;
 }
@@ -161,7 +164,7 @@ export class LocalCluster {
 
   /** `abort` rejects `start` at once, even while a step here waits for a daemon that has failed. */
   async #start(abort: (error: unknown) => void): Promise<ConnectionInfo> {
-    const { directory, layout, keyring, supervisor, agent, presets } = this.#options;
+    const { directory, layout, keyring, supervisor, agent, presets, applyFile } = this.#options;
     const daemons = listDaemons(layout, directory);
     const startups = daemons.map(({ name }) => this.#waitForStartup(name));
     Promise.all(startups).catch(abort);
@@ -184,11 +187,13 @@ export class LocalCluster {
     for (const daemon of deferred) if (daemon.layer < LAYER.server) supervisor.run(daemon);
     // Wait for the OSDs before buckets or pools are created. New pools get only the redundancy that
     // the running OSDs allow.
-    if (presets?.buckets.length || (await readRecordedPools(access.client)) === undefined) {
+    const isNew = (await readRecordedPools(access.client)) === undefined;
+    if (isNew || applyFile || presets?.buckets.length) {
       const osdStartups = startups.filter((_, index) => daemons[index]?.layer === LAYER.osd);
       await Promise.all(osdStartups);
     }
-    await this.#createBuckets(key, abort);
+    await (applyFile ? applyFile() : recordStartWithoutFile(access.client));
+    await this.#createBuckets(key, isNew, abort);
     for (const daemon of deferred) if (daemon.layer === LAYER.server) supervisor.run(daemon);
     agent.register(access.client);
     await Promise.all(startups);
@@ -200,7 +205,11 @@ export class LocalCluster {
    * Creates the preset buckets. This must precede the start of the gateways, so that the buckets
    * exist when a readiness probe first succeeds.
    */
-  async #createBuckets({ user }: KeyHolder, fail: (error: unknown) => void): Promise<void> {
+  async #createBuckets(
+    { user }: KeyHolder,
+    isNew: boolean,
+    fail: (error: unknown) => void,
+  ): Promise<void> {
     const { directory, layout, presets, notify } = this.#options;
     if (!presets?.buckets.length) return;
     const { ensureBucket, withBuckets } = await import("./initial-buckets.ts");
@@ -208,7 +217,6 @@ export class LocalCluster {
     // is never refreshed.
     const keyring = await openKeyring(keyPath(directory));
     const access = { coordinator: connectStringOf(layout), client: this.#zookeeper, keyring, fail };
-    const isNew = (await readRecordedPools(access.client)) === undefined;
     // Errors are fatal only for a new cluster. A full or damaged one must still start, so that it
     // can be repaired.
     const tolerate = (subject: string) => (error: Error) => {

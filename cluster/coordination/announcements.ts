@@ -13,7 +13,7 @@ import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { readNode, updateNode } from "../zookeeper/recipe/update-node.ts";
 import { ANNOUNCEMENTS_PATH } from "./paths.ts";
 
-export type Topic = "access" | "capacity" | "deletion" | "mute" | "protection";
+export type Topic = "access" | "capacity" | "deletion" | "mute" | "protection" | "setup";
 
 export const MAX_ANNOUNCEMENTS_PER_TOPIC = 50;
 const MIN_KEEP_MS = 7 * DAY_MS;

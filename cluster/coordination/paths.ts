@@ -68,6 +68,8 @@
  *   /kelp/plan-progress       how far `kelp plan --apply` has come
  *   /kelp/layout-notice       whether another layout suits the hardware better
  *   /kelp/restart             "<daemon> <host>", while a rolling restart waits for that daemon
+ *   /kelp/startup-file        the digest of the file that was applied at startup, or its problem
+ *   /kelp/startup-lock/...    lock of the server that is applying that file
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
 import { type Epoch, epoch } from "../base/ids.ts";
@@ -145,6 +147,8 @@ export const REPLACE_LOCK_PATH = `${KELP}/replace`;
 export const INCIDENTS_PATH = `${KELP}/incidents`;
 export const USAGE_HISTORY_PATH = `${KELP}/usage-history`;
 export const RACK_TOLERANCE_PATH = `${KELP}/rack-tolerance`;
+export const STARTUP_FILE_PATH = `${KELP}/startup-file`;
+export const STARTUP_LOCK_PATH = `${KELP}/startup-lock`;
 export const LAYOUT_NOTICE_PATH = `${KELP}/layout-notice`;
 export const REBUILD_LIMIT_PATH = `${KELP}/rebuild-limit`;
 export const PLAN_PROGRESS_PATH = `${KELP}/plan-progress`;

@@ -34,7 +34,7 @@ x-osd: &osd
     osd-credential: *completed
 
 services:
-  # These four run at every `up` and then exit. They create only what is missing.
+  # These five run at every `up` and then exit. They create only what is missing.
   key:
     <<: *container
     build: { context: ../.., dockerfile: deploy/Containerfile }
@@ -50,10 +50,15 @@ services:
     command: auth get-or-create osds --role osd --out /etc/kelp/credential/credential.pem
     depends_on: { init: *completed }
     volumes: [key:/etc/kelp/key:ro, osd-credential:/etc/kelp/credential]
+  apply:
+    <<: *with-key
+    command: apply --at-start -f /etc/kelp/setup/kelp.yaml
+    depends_on: { osd1: *started, osd2: *started, osd3: *started }
+    volumes: [key:/etc/kelp/key:ro, "./setup:/etc/kelp/setup:ro,z"]
   gateway-credential:
     <<: *with-key
     command: auth get-or-create gateways --role gateway --out /etc/kelp/credential/credential.pem
-    depends_on: { init: *completed }
+    depends_on: { apply: *completed }
     volumes: [key:/etc/kelp/key:ro, gateway-credential:/etc/kelp/credential]
 
   mon1:

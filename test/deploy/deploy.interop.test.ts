@@ -33,7 +33,9 @@ describeWithImage(
     containers = built;
   },
   (directory) => {
-    test("is a durable single server without arguments", TIMEOUT, testSingleServer);
+    test("is a durable single server without arguments", TIMEOUT, () =>
+      testSingleServer(directory),
+    );
     test("serves tests from memory, as the testing guide shows", TIMEOUT, testTestServer);
     withCompose("with the Compose file", () =>
       test("serves S3 as non-root, also after down and up", TIMEOUT, testCompose),
@@ -131,6 +133,7 @@ function describeChart(directory: string): void {
     ["mode=monitors nbd.enabled=true", "nbd.enabled needs OSDs"],
     ["mode=monitors nfs.enabled=true", "nfs.enabled needs OSDs"],
     ["failureDomain=zone zoneLabel=", "needs zoneLabel"],
+    ['mode=monitors apply.file={"users":{"app":{}}}', "apply.file needs a gateway"],
     ["erasure=4+2", "needs at least 6 OSDs"],
     [`monitor.storage.disks=[${DISK}]`, "needs 3 entries"],
     [`osd.storage.disks=[${DISK},${DISK}]`, "/osd/storage/disks"],
@@ -157,6 +160,10 @@ function describeChart(directory: string): void {
     const privileged = await new Release(kubernetes, "csi").createNamespace("privileged");
     await kubernetes.api.apply(await privileged.helm("template", values), "--dry-run=server");
   });
+
+  test("a pod uses the key and bucket that the values declare", TIMEOUT, () =>
+    testDeclaredBucket(kubernetes, directory),
+  );
 
   test("forms a cluster on a Node's disks, and waits for an unmounted one", TIMEOUT, async () => {
     const values = `failureDomain=osd monitor.replicas=1 gateway.replicas=1 nbd.enabled=true nbd.replicas=1
@@ -192,7 +199,55 @@ function describeChart(directory: string): void {
   });
 }
 
-async function testSingleServer(): Promise<void> {
+/** Writes an object with Signature Version 2, and prints what it reads back. */
+const S3_SCRIPT = `
+async function send(method, body) {
+  const date = new Date().toUTCString();
+  const signature = require("node:crypto").createHmac("sha1", process.env.SECRET)
+    .update([method, "", "", date, "/photos/note"].join("\\n")).digest("base64");
+  const headers = { date, authorization: "AWS app:" + signature };
+  return (await fetch("http://kelp-s3:9000/photos/note", { method, headers, body })).text();
+}
+send("PUT", Buffer.from("kept")).then(() => send("GET")).then(console.log);`;
+
+async function testDeclaredBucket(kubernetes: Kubernetes, directory: string): Promise<void> {
+  const release = await new Release(kubernetes, "declared").createNamespace("baseline");
+  onTestFinished(async () => void (await release.kubectl("delete statefulsets,deployments --all")));
+  const secret = { name: "app", key: "secret-key" };
+  await release.kubectl("create secret generic app --from-literal=secret-key=a-declared-secret");
+  const guide = readFileSync("docs/how-to/kubernetes.md", "utf8");
+  const file = join(directory, "values.yaml");
+  writeFileSync(file, /^apply:[^`]+/m.exec(guide)?.[0] ?? "");
+  const values = `failureDomain=osd monitor.replicas=1
+    ${release.createDisks("monitor", [0])} ${release.createDisks("osd", [0])}`;
+  const helm = (action: string, more = "") =>
+    release
+      .helm(action, `${values} ${more}`, `--values=${file}`, "--wait", "--timeout=7m")
+      .catch(async (cause) => Promise.reject(new Error(await release.describe(), { cause })));
+  await helm("install");
+
+  const { image } = (await release.get("pod/kelp-monitor-0")).spec.containers[0];
+  const env = [{ name: "SECRET", valueFrom: { secretKeyRef: secret } }];
+  const container = { name: "app", image, env, command: ["node", "--eval", S3_SCRIPT] };
+  const spec = { restartPolicy: "Never", containers: [container] };
+  await release.apply({ kind: "Pod", metadata: { name: "app" }, spec });
+  const hasEnded = async () => /Succeeded|Failed/.test((await release.get("pod/app")).status.phase);
+  await release.until("the pod has ended", hasEnded);
+  expect(await release.kubectl("logs app")).toBe("kept\n");
+
+  const admin = release.shellOf("kelp-monitor-0");
+  const readState = async () => ({
+    isShown: (await admin("kelp doctor --json || true")).includes("FILE_NOT_APPLIED"),
+    versioning: JSON.parse(await admin("kelp apply --print --json")).buckets.photos.versioning,
+  });
+  const weaker = "apply.file.buckets.photos.versioning=false gateway.replicas=1";
+  await helm("upgrade", weaker);
+  expect(await readState()).toEqual({ isShown: true, versioning: true });
+  await helm("upgrade", `${weaker} apply.allowLessProtection=true`);
+  expect(await readState()).toEqual({ isShown: false, versioning: false });
+}
+
+async function testSingleServer(directory: string): Promise<void> {
   const host = containers.addHost();
   const env = ["KELP_ACCESS_KEY=app", "KELP_SECRET_KEY=password", "KELP_BUCKETS=photos"];
   const options = ["--read-only", "--cap-drop=all", "--volume=single:/var/lib/kelp"];
@@ -215,6 +270,17 @@ async function testSingleServer(): Promise<void> {
   expect(await containers.shellOf("second")("kelp s3 ls")).toContain("photos");
   expect((await fetch(`http://${host.address}:9080/`)).status).toBe(200);
   await containers.podman("healthcheck", "run", "second");
+
+  await containers.remove("second");
+  const setup = join(directory, "setup");
+  mkdirSync(setup, { mode: 0o755 });
+  writeFileSync(join(setup, "kelp.yaml"), "users: { ann: {} }\nbuckets: { notes: { owner: ann } }");
+  const guide = readFileSync("docs/how-to/containers.md", "utf8");
+  const words = /^ +(kelp up .* --apply \S+)$/m.exec(guide)?.[1]?.split(" ") ?? [];
+  const withFile = [...options, `--volume=${setup}:/etc/kelp/setup:ro`, ...words];
+  await containers.start({ name: "declared", host, args: withFile }).waitForLine(/^Ready/);
+  await containers.podman("healthcheck", "run", "declared");
+  expect(await containers.shellOf("declared")("kelp bucket ls")).toContain("notes");
 
   const noGateway = ["kelp", "up", "--single", "--port=0", "--gateways=0"];
   await containers.start({ name: "third", host, args: noGateway }).waitForLine(/^Ready/);

@@ -28,13 +28,13 @@ export class Release {
   }
 
   /** `values` are separated by white space. Those with quotes are JSON. */
-  helm(action: string, values: string): Promise<string> {
+  helm(action: string, values: string, ...options: string[]): Promise<string> {
     const flags = `image.repository=localhost/kelp ${values}`
       .trim()
       .split(/\s+/)
       .map((value) => `--set${value.includes('"') ? "-json" : ""}=${value}`);
     const { api, chart } = this.#kubernetes;
-    return api.helm(action, "kelp", chart, "-n", this.#namespace, ...flags);
+    return api.helm(action, "kelp", chart, "-n", this.#namespace, ...flags, ...options);
   }
 
   kubectl(line: string, ...args: string[]): Promise<string> {
@@ -70,11 +70,15 @@ export class Release {
     try {
       return await waitFor(description, probe, { timeoutMs: 420_000, intervalMs: 2_000 });
     } catch (cause) {
-      const logs = "logs -l app.kubernetes.io/name --all-containers --prefix --ignore-errors";
-      const lines = ["get pods,pvc", "events --types=Warning", logs];
-      const outputs = await Promise.all(lines.map((line) => this.kubectl(line).catch(String)));
-      throw new Error(outputs.join("\n"), { cause });
+      throw new Error(await this.describe(), { cause });
     }
+  }
+
+  /** Returns the pods' states, warnings and logs. */
+  async describe(): Promise<string> {
+    const logs = "logs -l app.kubernetes.io/name --all-containers --prefix --ignore-errors";
+    const lines = ["get pods,pvc", "events --types=Warning", logs];
+    return (await Promise.all(lines.map((line) => this.kubectl(line).catch(String)))).join("\n");
   }
 
   async listReadyPods(): Promise<string[]> {

@@ -6,10 +6,12 @@ import { loadDeclaration } from "../../../admin/apply/file.ts";
 import { describeCluster } from "../../../admin/apply/print.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import { clearStartupProblem } from "../../../cluster/coordination/startup-file.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, withContext } from "../../connect/controller.ts";
 import { print, printJson, writeOut } from "../../output/output.ts";
 import { wrapLine } from "../../output/text.ts";
+import { applyAtStart } from "./apply-at-start.ts";
 
 const MAX_LISTED_UNDECLARED = 20;
 
@@ -28,8 +30,10 @@ Example:
 export function registerApply(program: Command): void {
   declareApply(program).action(async (flags) => {
     if (flags.print) await printCluster(flags);
-    else if (flags.file !== undefined) await applyFile(flags.file, flags);
-    else throw usageError("name a file with -f, or print the cluster as one with --print");
+    else if (flags.file === undefined)
+      throw usageError("name a file with -f, or print the cluster as one with --print");
+    else if (flags.atStart) await applyAtStart(flags, flags.file);
+    else await applyFile(flags.file, flags);
   });
 }
 
@@ -38,6 +42,12 @@ function declareApply(program: Command) {
     .option("-f, --file <file>", "the YAML file; - for standard input")
     .option("--dry-run", "show the differences, without changing anything")
     .option("--allow-less-protection", "allow new expiry, shorter history and the like")
+    .addOption(
+      new Option(
+        "--at-start",
+        "before gateways start: skip an unchanged file, and fail only on a new cluster",
+      ).conflicts(["dryRun", "json", "print"]),
+    )
     .addOption(
       new Option("--print", "print the cluster as such a file, without secrets").conflicts([
         "file",
@@ -62,9 +72,11 @@ async function applyFile(path: string, flags: ApplyFlags): Promise<void> {
     if (!flags.json) process.stdout.write(formatChange(change));
   };
   const options = { isDryRun: flags.dryRun, allowsLessProtection: flags.allowLessProtection };
-  const result = await withContext(flags, (context) =>
-    applyDeclaration(context, file, { ...options, onChange }),
-  );
+  const result = await withContext(flags, async (context) => {
+    const applied = await applyDeclaration(context, file, { ...options, onChange });
+    if (!flags.dryRun) await clearStartupProblem(context.session.client);
+    return applied;
+  });
   await print(flags, result, () => [
     ...(flags.dryRun ? result.changes.map(formatChange) : []),
     ...result.skipped.map(wrapLine),

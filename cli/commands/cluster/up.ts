@@ -97,6 +97,11 @@ function declareUp(program: Command) {
     .option("--no-nbd", "turn the block server off")
     .option("--nfs", "run an NFS server for file systems (default for a new cluster)")
     .option("--no-nfs", "turn the NFS server off")
+    .option("--apply <file>", "apply this file of kelp apply first, if it is new or has changed")
+    .option(
+      "--allow-less-protection",
+      "with --apply: allow new expiry, shorter history and the like",
+    )
     .option("--fresh", "delete the existing cluster and create a new one")
     .option("--detach", "run in the background; stop with kelp down")
     .option("--json", "print the connection details as JSON when ready");
@@ -104,6 +109,9 @@ function declareUp(program: Command) {
 
 async function up(flags: Flags, version: string): Promise<void> {
   const startMs = performance.now();
+  if (flags.allowLessProtection && flags.apply === undefined)
+    throw usageError("--allow-less-protection needs --apply");
+  if (flags.apply === "-") throw usageError("--apply needs a file, not standard input");
   const directory = resolveDirectory(flags.dir);
   becomeUser(findHostOwner(directory));
   // A detached process needs to inherit the variables.
@@ -163,6 +171,7 @@ async function run(
   startLogRotation(directory);
   const supervisor = createSupervisor(directory, { notify, launch });
   shutdown.register({ name: "daemons", phase: "drain", close: () => supervisor.close() });
+  const applyFile = createFileApplier(directory, flags);
   const openAgent = async () => {
     const keyring = await openKeyring(keyPath(directory));
     const context = {
@@ -175,7 +184,7 @@ async function run(
     const restart = () => void restartAgent().catch(fail);
     const agent = new LocalAgent({ ...context, shutdown: requestShutdown, restart, fail });
     await agent.listen();
-    return { agent, cluster: new LocalCluster({ ...context, agent, presets }) };
+    return { agent, cluster: new LocalCluster({ ...context, agent, presets, applyFile }) };
   };
   const restartAgent = async (): Promise<void> => {
     await started;
@@ -222,6 +231,14 @@ async function run(
     }
     return undefined;
   }
+}
+
+function createFileApplier(dir: string, { apply: path, allowLessProtection }: Flags) {
+  if (path === undefined) return undefined;
+  return async (): Promise<void> => {
+    const { applyAtStart } = await import("./apply-at-start.ts");
+    await applyAtStart({ dir, allowLessProtection }, path, notify);
+  };
 }
 
 function notify(text: string): void {

@@ -33,6 +33,15 @@ zoneLabel: topology.kubernetes.io/zone
 # created; afterwards use kelp config set.
 initialSettings: {}
 
+# Users, keys, buckets and the like. Gateways apply the file when they start, if it has changed.
+apply:
+  # The contents of a file for kelp apply.
+  file: {}
+  # The Secrets that the file refers to, as { file: secrets/NAME/ENTRY }.
+  secrets: []
+  # Allows new expiry, shorter history and the like. Turn it off again afterwards.
+  allowLessProtection: false
+
 # The URL at which browsers reach the dashboard Service. If empty, the dashboard is off, unless
 # csi.enabled needs its port.
 dashboardUrl: ""

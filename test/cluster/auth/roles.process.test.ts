@@ -146,6 +146,8 @@ describe("znodes", () => {
     "saved-key": [OWNERS, OWNERS],
     security: [OWNERS, OWNERS],
     "sign-in": [OWNERS, OWNERS],
+    "startup-file": [OWNERS, OWNERS],
+    "startup-lock": [OWNERS, OWNERS],
     token: [OWNERS, OWNERS],
     "unconfirmed-move": [EVERYONE, OWNERS],
     "unfinished-restores": [OWNERS, OWNERS],

@@ -276,6 +276,22 @@ the reason why the daemon's own container does not need the cluster key.
   args: [crush, rule, create-replicated, replicated_{{ $.Values.failureDomain }}, default, {{ $.Values.failureDomain }}, --timeout=10m]
   {{- include "kelp.container" (append . "key") | nindent 2 }}
 {{- end }}
+{{- if and (eq $role "gateway") ($.Values.apply).file }}
+# Must precede the credential, whose existence marks a cluster that has served.
+- name: apply
+  args:
+    - apply
+    - --at-start
+    - --file=/etc/kelp/apply/kelp.yaml
+    {{- if $.Values.apply.allowLessProtection }}
+    - --allow-less-protection
+    {{- end }}
+  {{- include "kelp.container" (append . "key") | nindent 2 }}
+    - { name: apply, mountPath: /etc/kelp/apply/kelp.yaml, subPath: kelp.yaml, readOnly: true }
+    {{- range $index, $name := $.Values.apply.secrets }}
+    - { name: apply-{{ $index }}, mountPath: {{ print "/etc/kelp/apply/secrets/" $name | quote }}, readOnly: true }
+    {{- end }}
+{{- end }}
 - name: credential
   args:
     - auth

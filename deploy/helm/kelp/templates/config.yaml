@@ -8,6 +8,9 @@
 {{- if and (eq .Values.failureDomain "zone") (not .Values.zoneLabel) }}
 {{- fail "failureDomain: zone needs zoneLabel" }}
 {{- end }}
+{{- if and (.Values.apply).file (or (has .Values.mode (list "monitors" "csi")) (not .Values.gateway.replicas)) }}
+{{- fail "apply.file needs a gateway; use mode: full or mode: external, with gateway.replicas" }}
+{{- end }}
 {{- with .Values.erasure }}
 {{- $size := add (splitList "+" . | first) (splitList "+" . | last) }}
 {{- if lt (include "kelp.osdCount" $ | int64) $size }}
@@ -27,6 +30,9 @@ data:
   mode: {{ .Values.mode }}
   {{- if ne .Values.mode "csi" }}
   coordinator: {{ include "kelp.coordinator" . | quote }}
+  {{- end }}
+  {{- with (.Values.apply).file }}
+  kelp.yaml: {{ toYaml . | quote }}
   {{- end }}
   {{- if has .Values.mode (list "full" "monitors") }}
   zoo.cfg: |

@@ -19,10 +19,22 @@ spec:
         {{- include "kelp.selector" $self | nindent 8 }}
       annotations:
         {{- include "kelp.scrapeAnnotations" . | nindent 8 }}
+        {{- with (.Values.apply).file }}
+        checksum/apply: {{ toYaml . | sha256sum | quote }}
+        {{- end }}
     spec:
       {{- include "kelp.pod" $self | nindent 6 }}
         - name: credential
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
+        {{- if (.Values.apply).file }}
+        - name: apply
+          configMap: { name: {{ include "kelp.name" . }}-config }
+        {{- range $index, $name := .Values.apply.secrets }}
+        # Optional, because a missing Secret must not keep an existing cluster's gateways down.
+        - name: apply-{{ $index }}
+          secret: { secretName: {{ quote $name }}, optional: true, defaultMode: 288 }
+        {{- end }}
+        {{- end }}
       initContainers:
         {{- include "kelp.initContainers" $self | nindent 8 }}
       containers:
