@@ -99,6 +99,7 @@ describe("znodes", () => {
     controller: [EVERYONE, OWNERS],
     damage: [OWNERS, OWNERS],
     dashboard: [GATEWAYS, OWNERS],
+    "declared-key": [OWNERS, OWNERS],
     "disk-encryption": [EVERYONE, OWNERS],
     endpoint: [EVERYONE, OWNERS],
     event: [OWNERS, OWNERS],
