@@ -149,6 +149,7 @@ const FILE_WRITERS = [
   // Logs.
   /^(?:agent\/supervisor\/(?:supervisor|log-rotation)|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.
+  /^admin\/backup\/extract\/destination\.ts$/,
   /^cli\/(?:main|args\/map-file|args\/output-file)\.ts$/,
   /^cli\/commands\/(?:bench\/|object\/object-io|s3\/copy-plan|volume\/files|znode\/migrate)/,
 ];

@@ -92,10 +92,11 @@ type NamedBackup = KeptBackup & { readonly name: string };
 /** How long a restore from history waits for the remote to show a newer backup. */
 const LOOKUP_TIMEOUT_MS = 10_000;
 const AFTER_LOSS = "the backup was made after a loss, and may lack data";
-const NO_INVENTORY = "the inventory is missing or damaged; check that nothing is left out";
+export const NO_INVENTORY = "the inventory is missing or damaged; check that nothing is left out";
 const DAMAGE_HINT = "; try an earlier --id, or for a volume --allow-damage";
 const CLONE_HINT = "Repeat the restore, or add this name to get a full copy.";
-const MINIO_WARNING = "MinIO lets clients backdate backups, so --at cannot rule out a forged one.";
+export const MINIO_WARNING =
+  "MinIO lets clients backdate backups, so --at cannot rule out a forged one.";
 
 export const listBackups = defineOperation({
   name: "backup.list",
@@ -104,17 +105,21 @@ export const listBackups = defineOperation({
   input: selection,
   output: "internal",
   run: (context, input) =>
-    withHistories(context, input, async ({ histories }) => ({
-      backups: histories.flatMap(({ name, backups }) =>
-        backups.flatMap((backup) => (backup.kind === "absent" ? [] : { name, ...backup })),
-      ),
-      problems: histories.flatMap((history) => [
-        ...history.damaged.map((id) => `${describeSeries(history.name)}: backup ${id} is damaged`),
-        ...(history.expectedMs ? describeMissingBackup(history) : []),
-      ]),
-    })),
+    withHistories(context, input, async ({ histories }) => summarizeHistories(histories)),
   audit: "read-only",
 });
+
+export function summarizeHistories(histories: readonly History[]) {
+  return {
+    backups: histories.flatMap(({ name, backups }) =>
+      backups.flatMap((backup) => (backup.kind === "absent" ? [] : { name, ...backup })),
+    ),
+    problems: histories.flatMap((history) => [
+      ...history.damaged.map((id) => `${describeSeries(history.name)}: backup ${id} is damaged`),
+      ...(history.expectedMs ? describeMissingBackup(history) : []),
+    ]),
+  };
+}
 
 export const restoreBackup = defineOperation({
   name: "backup.restore",
@@ -478,7 +483,7 @@ function omitEmptyNotes(items: RestoreReport["items"], restored: readonly NamedB
   });
 }
 
-function* listDoubts({ id, doubt }: KeptBackup, manifest: Manifest): Generator<string> {
+export function* listDoubts({ id, doubt }: KeptBackup, manifest: Manifest): Generator<string> {
   if (doubt === "suspect") yield `backup ${id} is suspect; check the data before you use it`;
   const pin = findLossPin(manifest);
   if (pin) yield AFTER_LOSS + (pin.id ? `; --id ${pin.id} selects an earlier one` : "");
@@ -492,14 +497,14 @@ async function describeSkippedLosses({ session }: OperationContext, skipped: rea
     .map((name) => `${describeSeries(name)}: it has lost data; see kelp check --refill`);
 }
 
-async function readArchive(series: Series, manifest: Manifest): Promise<Uint8Array> {
+export async function readArchive(series: Series, manifest: Manifest): Promise<Uint8Array> {
   if (manifest.backup.size > PAGE_SIZE) throw new OperationError("IO", "the backup is too large");
   const data = new Uint8Array(manifest.backup.size);
   for await (const chunk of series.readChunks(manifest)) data.set(chunk.data, chunk.offset);
   return data;
 }
 
-function describeBackup({ name, backups }: History, { backup }: Manifest): NamedBackup {
+export function describeBackup({ name, backups }: History, { backup }: Manifest): NamedBackup {
   return { name, ...backup, doubt: backups.find(({ id }) => id === backup.id)?.doubt };
 }
 

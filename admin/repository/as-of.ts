@@ -166,8 +166,8 @@ function conflictError(older: StoredVersion, newer: StoredVersion): Error {
   );
 }
 
-async function refuseWrite(): Promise<never> {
-  throw new OperationError("REJECTED", "cannot change an earlier state of the backups");
+export async function refuseWrite(): Promise<never> {
+  throw new OperationError("REJECTED", "this view of the backups is read-only");
 }
 
 export async function isMinio(store: S3Store): Promise<boolean> {
@@ -177,7 +177,8 @@ export async function isMinio(store: S3Store): Promise<boolean> {
 }
 
 /**
- * Lists a directory even if an intruder has hidden it. This can write to the remote.
+ * Lists a directory even if an intruder has hidden it. This can write to the remote, unless the
+ * store is read-only.
  *
  * MinIO lists nothing in `a/` while there is an object `a`, which an intruder can create and lock.
  * It does list longer prefixes if the object `a/` also exists. So if a directory appears empty on
@@ -188,7 +189,8 @@ async function* scanRevealing(store: S3Store, directory: string): AsyncGenerator
   const listedCount = yield* scanAll(store, directory);
   if (listedCount > 0) return;
   if (!(await isMinio(store))) return;
-  const marker = await ignoreStatus(store.put(directory, EMPTY_BYTES), ...REFUSALS);
+  const marker =
+    !store.isReadOnly && (await ignoreStatus(store.put(directory, EMPTY_BYTES), ...REFUSALS));
   let count = 0;
   for (const initial of INITIALS) count += yield* scanAll(store, directory, initial);
   if (marker && count === 0)

@@ -51,6 +51,8 @@ export interface StoredVersion extends StoredObject {
 
 export class S3Store implements ObjectStore {
   readonly client: S3Client;
+  /** If set, not even a listing may change the remote (see as-of.ts). */
+  readonly isReadOnly: boolean;
   /** Called after each request, with the size of its body and of the response. */
   onTransfer: ((bytes: number) => void) | undefined;
   readonly #bucket: string;
@@ -61,9 +63,10 @@ export class S3Store implements ObjectStore {
   #isVersioned: boolean | undefined;
 
   /** `target` is REMOTE/BUCKET[/PREFIX]. The caller must close `client`. */
-  constructor(remote: Remote, target: string, options: S3ClientOptions) {
+  constructor(remote: Remote, target: string, options: S3ClientOptions & { isReadOnly?: boolean }) {
     const { bucket, prefix } = parseRemotePath(target);
     this.client = connectRemote(remote, options);
+    this.isReadOnly = options.isReadOnly ?? false;
     this.#bucket = bucket;
     this.#prefix = prefix && `${prefix}/`;
     this.#clock = options.clock;

@@ -16,7 +16,7 @@ import { connectRemote } from "../../gateway/remotes/remote.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { compiledPath, KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
-import { peakResidentMiB, processesWith, sampleDuring, waitUntilIdle } from "../load/processes.ts";
+import { childCpuSeconds, peakResidentMiB, processesWith, sampleDuring, totalCpuSeconds, waitUntilIdle } from "../load/processes.ts";
 import { SlowLink } from "../load/slow-link.ts";
 import { Deployment, spawnMinio } from "../s3/servers.ts";
 import {
@@ -34,6 +34,7 @@ const SMALL_BYTES = 4 << 10;
 const LARGE_MIB = 16;
 const LAYOUT = ["--monitors=1", "--osds=1", "--hosts=1", "--no-nbd"];
 const MAX_MEMORY_MIB = 400;
+const MAX_EXTRACT_MEMORY_MIB = 300;
 const SLICE_SECONDS = 900;
 const MAX_OVERHEAD_PERCENT = 5;
 const ROUND_TRIP_MS = 30;
@@ -153,6 +154,8 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
           5_000,
         );
       await settle();
+      const daemons = processesWith(cluster.directory);
+      const startCpuSeconds = totalCpuSeconds(daemons);
       const own = await time(setup, [
         process.execPath,
         KELP_SCRIPT,
@@ -160,9 +163,11 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
         "--dir",
         cluster.directory,
       ]);
+      const cpuSeconds = own.cpuSeconds + totalCpuSeconds(daemons) - startCpuSeconds;
+      results.push({ what: `${what}, Kelp, CPU time with the cluster`, value: cpuSeconds, unit: "s" });
       results.push(...describe(`${what}, Kelp`, own, { atMost: MAX_MEMORY_MIB }));
       results.push(...describeLinkUse(`${what}, Kelp`, bytes, own.seconds));
-      if (!BENCH_SIDES.includes("peer")) return;
+      if (!BENCH_SIDES.includes("peer")) return own.seconds;
       await settle();
       const other = await time(setup, peer);
       const ratio = { value: own.seconds / other.seconds, unit: "x", atMost: TARGETS[phase] };
@@ -171,11 +176,12 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
         ...ratio,
       });
       results.push(...describeLinkUse(`${what}, ${data.peer}`, bytes, other.seconds));
+      return own.seconds;
     };
     try {
       const { init, backUp, restore } = data.commands;
       const totalBytes = await fill(setup, data, 1);
-      if (init) await time(setup, init);
+      if (init && BENCH_SIDES.includes("peer")) await time(setup, init);
       const emptyBytes = await measureStored(remote);
       await measure("first backup", totalBytes, kelp, ["backup", "run"], backUp);
       const storedBytes = await measureStored(remote);
@@ -193,14 +199,29 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
         },
       );
       const args = ["backup", "restore", "--from=vault/kelp", `--backup-key=${keyFile}`];
-      await withSite(setup, (fresh) =>
+      const restoreSeconds = await withSite(setup, (fresh) =>
         measure("full restore", totalBytes, fresh.kelp, args, restore),
       );
-      return results;
+      return [...results, ...(await measureExtract(setup, noun, keyFile, restoreSeconds))];
     } finally {
       await data.close();
     }
   });
+}
+
+async function measureExtract(setup: Setup, noun: string, keyFile: string, restoreSeconds: number) {
+  const what = `${noun}, extract`;
+  setup.progress(what);
+  const run = await time(setup, [
+    ...[process.execPath, KELP_SCRIPT, "backup", "extract", `--backup-key=${keyFile}`],
+    `--from=http://127.0.0.1:${setup.remote.port}/kelp`,
+    `--to=${join(setup.directory, "extracted")}`,
+  ]);
+  return [
+    ...describe(what, run, { atMost: MAX_EXTRACT_MEMORY_MIB }),
+    { what: `${what}, CPU time`, value: run.cpuSeconds, unit: "s" },
+    { what: `${what} vs full restore`, value: run.seconds / restoreSeconds, unit: "x", atMost: 1 },
+  ];
 }
 
 /** Writes random data to every `stride`th item, and returns its size. */
@@ -290,14 +311,15 @@ async function time({ remote }: Setup, [program = "", ...args]: readonly string[
     AWS_SECRET_ACCESS_KEY: remote.secretKey,
     RESTIC_PASSWORD: "bench",
   };
-  const startMs = performance.now();
+  const [startMs, startCpuSeconds] = [performance.now(), childCpuSeconds()];
   const running = promisify(execFile)(program, args, { env });
   const samples = await sampleDuring(
     () => peakResidentMiB(running.child.pid ?? 0) || 0,
     () => running,
   );
   const seconds = (performance.now() - startMs) / 1_000;
-  return { seconds, peakMiB: Math.max(...samples), stdout: (await running).stdout };
+  const cpuSeconds = childCpuSeconds() - startCpuSeconds;
+  return { seconds, cpuSeconds, peakMiB: Math.max(...samples), stdout: (await running).stdout };
 }
 
 function describeLinkUse(what: string, bytes: number, seconds: number): Measurement[] {

@@ -115,7 +115,11 @@ export async function openDataKey(
   const dataKey = openWithCustomerKey(keys, envelope, customerKey);
   if (envelope === undefined || dataKey !== undefined) return dataKey;
   const master = await keys.getVersion(envelope.keyName, envelope.keyVersion);
-  const material = unwrapKey(wrappingKey(master.material, envelope.binding), envelope.wrappedKey);
+  return unwrapDataKey(master.material, envelope);
+}
+
+export function unwrapDataKey(masterKey: Uint8Array, envelope: Envelope): DataKey {
+  const material = unwrapKey(wrappingKey(masterKey, envelope.binding), envelope.wrappedKey);
   if (material === undefined) throw decryptionFailed("The data key");
   return new DataKey(material);
 }

@@ -61,11 +61,15 @@ export function pieceKey(version: ByteString, { part }: Segment, index: number):
 }
 
 export function listPieces(version: ByteString, segment: Segment) {
-  const ranges = splitRange({ offset: 0, length: segment.size }, PIECE_BYTES);
-  return Array.from(ranges, ({ index, length }) => ({
+  return Array.from(listPieceRanges(segment), (range, index) => ({
     key: pieceKey(version, segment, index),
-    range: { offset: index * PIECE_BYTES, length },
+    range,
   }));
+}
+
+export function* listPieceRanges({ size }: Segment) {
+  for (const { index, length } of splitRange({ offset: 0, length: size }, PIECE_BYTES))
+    yield { offset: index * PIECE_BYTES, length };
 }
 
 /**

@@ -154,7 +154,7 @@ export async function* listBackupCopies(
   }
 }
 
-function isGap({ value }: TreeItem): boolean {
+export function isGap({ value }: TreeItem): boolean {
   return value.byteLength === 0;
 }
 
@@ -181,7 +181,7 @@ async function readRecord(reader: TreeReader, item: TreeItem) {
  * Reads a version as it was saved. `readSegment` takes a range in plaintext bytes, which must
  * consist of whole encryption blocks, and returns the stored bytes.
  */
-async function readVersion(reader: TreeReader, item: TreeItem) {
+export async function readVersion(reader: TreeReader, item: TreeItem) {
   const { key, version, stored, embedded, metadata } = await readRecord(reader, item);
   const parts = stored?.data.type === "striped" ? stored.data.segments.map(({ part }) => part) : [];
   const toStored = (size: number) => (metadata?.envelope ? encryptedSize(size) : size);

@@ -7,11 +7,8 @@ import { runBackups } from "../../../admin/backup/run.ts";
 import { describeSeries } from "../../../admin/backup/subjects.ts";
 import { NoSpaceError } from "../../../admin/cluster/restore-space.ts";
 import { previewOperation, runOperation } from "../../../admin/core/operation.ts";
-import { type KeptBackup, STATE } from "../../../admin/repository/series.ts";
-import { listScheduleNotes, seriesToTarget } from "../../../admin/view/protection.ts";
-import { formatBytes, formatDuration, formatTime, sanitize } from "../../../cluster/base/format.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { readInput, readSecret } from "../../args/map-file.ts";
+import { listScheduleNotes } from "../../../admin/view/protection.ts";
+import { formatBytes, formatDuration, sanitize } from "../../../cluster/base/format.ts";
 import { parseCount, parseDuration, parseTime } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
 import { perform, withInterrupt } from "../../connect/controller.ts";
@@ -19,7 +16,9 @@ import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print, printLine } from "../../output/output.ts";
 import { formatRestoreCommand } from "../../output/restore-command.ts";
 import { formatRestoreReport } from "../../output/state-report.ts";
-import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
+import { numberColumn, type TableOptions, tabulate } from "../../output/table.ts";
+import { registerExtract } from "./extract.ts";
+import { COLUMNS, failOnProblems, formatBackups, type NamedBackup, readKey } from "./listing.ts";
 import { registerStatus } from "./status.ts";
 
 const SAVE_KEY = `
@@ -29,24 +28,7 @@ The backups cannot be restored without their key. Save it now:
   2. Run kelp backup key --check FILE with your stored copy.
 `;
 
-const COLUMNS = [
-  textColumn<{ name: string }>("NAME", ({ name }) =>
-    name === STATE ? "cluster state" : seriesToTarget(name),
-  ),
-  numberColumn<{ id: number }>("ID", ({ id }) => id),
-  numberColumn<{ size: number }>("SIZE", ({ size }) => formatBytes(size)),
-];
-const TAKEN = textColumn<KeptBackup>("TAKEN (UTC)", ({ createdMs, kind, doubt }) => {
-  const mark = kind === "partial" ? kind : doubt;
-  return formatTime(createdMs) + (mark ? ` (${mark})` : "");
-});
 const DELETED_HEADING = "Deleted or excluded since their last backup; add a name to restore it";
-const DOUBTS = {
-  unverified: "from an older build; may be wrong if the cluster had been restored from an image",
-  suspect: "may mix data from before and after the cluster was restored from an image",
-};
-
-type NamedBackup = KeptBackup & { name: string };
 
 const addSourceOptions = optionGroup((command) =>
   addQueryOptions(command)
@@ -100,6 +82,7 @@ export function registerBackup(program: Command): void {
       failOnProblems(report);
     });
   declareRestore(backup).action(runRestore);
+  registerExtract(backup);
 }
 
 function declareEnable(backup: Command) {
@@ -185,21 +168,6 @@ function formatSection(heading: string, backups: readonly NamedBackup[], options
   return backups.length === 0 ? [] : [`${heading}:\n`, ...formatBackups(backups, options)];
 }
 
-function formatBackups(backups: readonly NamedBackup[], options: TableOptions) {
-  const doubts = new Set(backups.flatMap(({ doubt }) => doubt ?? []));
-  const legend = [...doubts].map((doubt) => `${doubt}: ${DOUBTS[doubt]}\n`);
-  return [...tabulate(backups, options, [...COLUMNS, TAKEN]), ...legend];
-}
-
 function readSource({ from, at, backupKey }: FlagsOf<typeof addSourceOptions>) {
   return { from, atMs: at, key: backupKey === undefined ? undefined : readKey(backupKey) };
-}
-
-function readKey(file: string): string {
-  return file === "-" ? readSecret(file, "Backup key") : readInput(file).toString();
-}
-
-function failOnProblems({ problems }: { readonly problems: readonly string[] }): void {
-  if (problems.length > 0)
-    throw new OperationError("FAILED", problems.map((each) => sanitize(each)).join("\n  "));
 }

@@ -1,0 +1,95 @@
+/**
+ * The record of an extraction's progress, in the destination. A file is recorded after it has its
+ * final name, so a lost record only makes the next run compare that file with the backup.
+ */
+import type { Stats } from "node:fs";
+import { DatabaseSync } from "node:sqlite";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import type { ByteString } from "../../../fs/store/schema.ts";
+import type { Entry } from "./entry.ts";
+
+export type Attributes = Pick<Entry, "mode" | "uid" | "gid" | "modifiedMs">;
+
+/** Paths are relative to the destination. */
+export class Journal {
+  readonly #database: DatabaseSync;
+  readonly #sql: ReturnType<DatabaseSync["createTagStore"]>;
+
+  /** Locks the file until `close`, or until the process ends. */
+  constructor(file: string) {
+    this.#database = new DatabaseSync(file);
+    this.#sql = this.#database.createTagStore();
+    try {
+      this.#database.exec(`
+        PRAGMA locking_mode = EXCLUSIVE;
+        PRAGMA journal_mode = WAL;
+        PRAGMA synchronous = NORMAL;
+        BEGIN EXCLUSIVE;
+        CREATE TABLE IF NOT EXISTS backups (name TEXT PRIMARY KEY, series TEXT, id INTEGER);
+        CREATE TABLE IF NOT EXISTS files (path TEXT PRIMARY KEY, stamp TEXT) WITHOUT ROWID;
+        CREATE TABLE IF NOT EXISTS links (id TEXT PRIMARY KEY, path TEXT) WITHOUT ROWID;
+        CREATE TABLE IF NOT EXISTS directories (path TEXT PRIMARY KEY, attributes TEXT);
+        CREATE TABLE IF NOT EXISTS checkpoints (name TEXT PRIMARY KEY, size INTEGER);
+        COMMIT`);
+    } catch (error) {
+      this.close();
+      throw errorWithHint(
+        "BUSY",
+        `cannot open ${file}: ${(error as Error).message}`,
+        "Wait for the other extraction. If there is none, delete this file.",
+      );
+    }
+  }
+
+  close(): void {
+    this.#database.close();
+  }
+
+  readBackup(name: string) {
+    const row = this.#sql.get`SELECT series, id FROM backups WHERE name = ${name}`;
+    return row as { series: string; id: number } | undefined;
+  }
+
+  addBackup(name: string, series: string, id: number): void {
+    this.#sql.run`INSERT OR IGNORE INTO backups VALUES (${name}, ${series}, ${id})`;
+  }
+
+  /** Whether the file was complete when it last had this size and modification time. */
+  hasFile(path: ByteString, stats: Stats): boolean {
+    const row = this.#sql.get`SELECT stamp FROM files WHERE path = ${path}`;
+    return stats.isFile() && row?.stamp === stampOf(stats);
+  }
+
+  addFile(path: ByteString, stats: Stats, linkId: string | undefined): void {
+    this.#sql.run`INSERT OR REPLACE INTO files VALUES (${path}, ${stampOf(stats)})`;
+    if (linkId) this.#sql.run`INSERT OR REPLACE INTO links VALUES (${linkId}, ${path})`;
+  }
+
+  findLink(linkId: string): ByteString | undefined {
+    return this.#sql.get`SELECT path FROM links WHERE id = ${linkId}`?.path as string | undefined;
+  }
+
+  addDirectory(path: ByteString, { mode, uid, gid, modifiedMs }: Attributes): void {
+    const attributes = JSON.stringify({ mode, uid, gid, modifiedMs });
+    this.#sql.run`INSERT OR REPLACE INTO directories VALUES (${path}, ${attributes})`;
+  }
+
+  /** Yields the added directories, each after its contents, and then forgets them. */
+  *takeDirectories(): Generator<[ByteString, Attributes]> {
+    for (const row of this.#sql.iterate`SELECT * FROM directories ORDER BY path DESC`)
+      yield [`${row.path}`, JSON.parse(`${row.attributes}`)];
+    this.#sql.run`DELETE FROM directories`;
+  }
+
+  /** Returns how many bytes of a temporary file are verified and durable. */
+  readCheckpoint(name: string): number {
+    return Number(this.#sql.get`SELECT size FROM checkpoints WHERE name = ${name}`?.size ?? 0);
+  }
+
+  setCheckpoint(name: string, size: number): void {
+    if (size === 0) this.#sql.run`DELETE FROM checkpoints WHERE name = ${name}`;
+    else this.#sql.run`INSERT OR REPLACE INTO checkpoints VALUES (${name}, ${size})`;
+  }
+}
+
+const stampOf = ({ size, mtimeMs }: Stats) => `${size} ${mtimeMs}`;
