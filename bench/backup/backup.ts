@@ -16,7 +16,14 @@ import { connectRemote } from "../../gateway/remotes/remote.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { compiledPath, KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
-import { childCpuSeconds, peakResidentMiB, processesWith, sampleDuring, totalCpuSeconds, waitUntilIdle } from "../load/processes.ts";
+import {
+  childCpuSeconds,
+  peakResidentMiB,
+  processesWith,
+  sampleDuring,
+  totalCpuSeconds,
+  waitUntilIdle,
+} from "../load/processes.ts";
 import { SlowLink } from "../load/slow-link.ts";
 import { Deployment, spawnMinio } from "../s3/servers.ts";
 import {
@@ -164,7 +171,11 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
         cluster.directory,
       ]);
       const cpuSeconds = own.cpuSeconds + totalCpuSeconds(daemons) - startCpuSeconds;
-      results.push({ what: `${what}, Kelp, CPU time with the cluster`, value: cpuSeconds, unit: "s" });
+      results.push({
+        what: `${what}, Kelp, CPU time with the cluster`,
+        value: cpuSeconds,
+        unit: "s",
+      });
       results.push(...describe(`${what}, Kelp`, own, { atMost: MAX_MEMORY_MIB }));
       results.push(...describeLinkUse(`${what}, Kelp`, bytes, own.seconds));
       if (!BENCH_SIDES.includes("peer")) return own.seconds;

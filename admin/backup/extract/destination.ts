@@ -15,7 +15,11 @@ import { hash } from "node:crypto";
 import * as fs from "node:fs";
 import { promisify } from "node:util";
 import { assert } from "../../../cluster/base/assert.ts";
-import { isOperationError, isSystemError, OperationError } from "../../../cluster/base/operation-error.ts";
+import {
+  isOperationError,
+  isSystemError,
+  OperationError,
+} from "../../../cluster/base/operation-error.ts";
 import { escapePath } from "../../../fs/snapshots/files.ts";
 import type { ByteString } from "../../../fs/store/schema.ts";
 import type { Entry } from "./entry.ts";

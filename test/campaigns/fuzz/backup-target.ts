@@ -36,6 +36,7 @@ import { fuzzBucketHeader, fuzzBucketItem } from "./bucket-tree-trial.ts";
 import { fuzzFileHeader, fuzzFileTree, fuzzRestoreRequest } from "./file-tree-trial.ts";
 import { mutateBinary } from "./mutate.ts";
 import { HostileRemote } from "./remote-target.ts";
+import { checkExtraction } from "./extract-trial.ts";
 import { encodeInput, succeeds, type Trial, trialTarget } from "./trial.ts";
 
 /** A forger can compute the hashes in names, so they must not keep inputs from the decoders. */
@@ -94,6 +95,7 @@ async function fuzzRecord<T>(trial: Trial, kind: string, codec: Codec<T>): Promi
   const name = assertDefined(store.find(kind)[0], kind);
   const valid = assertDefined(await repository.readRecord(name, codec), name);
   await repository.write(name, encodeInput(trial, codec, valid));
+  await succeeds(checkExtraction(series, "volume:a"), OperationError, CodecError);
   const isRestored = await succeeds(restore(series), OperationError, CodecError);
   return (await succeeds(backUp(series, 2), OperationError, CodecError)) && isRestored;
 }

@@ -13,6 +13,7 @@ import { storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
 import { storedHistory } from "../../../gateway/store/bucket-history.ts";
 import { type Site, startSite } from "../../admin/backup/buckets/site-fixture.ts";
 import { mutateBinary, oneOf } from "./mutate.ts";
+import { checkExtraction } from "./extract-trial.ts";
 import { encodeInput, succeeds, type Trial } from "./trial.ts";
 
 const SETTINGS = {
@@ -102,6 +103,7 @@ export async function fuzzBucketItem(trial: Trial): Promise<boolean> {
     }
     return old.write({ header: source.header, scope: "", listItems });
   });
+  await checkExtraction(old.series, "s3://bucket");
   // Only the original site has the master key.
   const site = isEncrypted ? old : fresh;
   if (isEncrypted) await site.alice.delete("/bucket/a");

@@ -17,6 +17,7 @@ import { ROOT_INO } from "../../../fs/store/schema.ts";
 import { at, forgeInode, startFiles } from "../../admin/backup/files/fixture.ts";
 import { LAYOUT, ROOT } from "../../fs/core/fixture.ts";
 import { describeTree } from "../../fs/snapshots/restore-fixture.ts";
+import { checkExtraction } from "./extract-trial.ts";
 import { encodeInput, succeeds, type Trial } from "./trial.ts";
 
 export async function fuzzFileTree(trial: Trial, part: "inode" | "entries"): Promise<boolean> {
@@ -35,6 +36,7 @@ export async function fuzzFileTree(trial: Trial, part: "inode" | "entries"): Pro
     if ((await backup.restore("copy"))?.failed === 0)
       deepStrictEqual(await fixture.check("copy"), []);
   };
+  await checkExtraction(fixture.series, "fs:home");
   await succeeds(backup.prove(), OperationError);
   return await succeeds(restore(), OperationError);
 }

@@ -8,6 +8,7 @@ import { AUTH_MUTANTS } from "./catalog/auth.ts";
 import { BACKUP_OBJECT_MUTANTS } from "./catalog/backup-objects.ts";
 import { BACKUP_REPLICA_MUTANTS } from "./catalog/backup-replica.ts";
 import { BACKUP_RUN_MUTANTS } from "./catalog/backup-run.ts";
+import { BACKUP_EXTRACT_MUTANTS } from "./catalog/backup-extract.ts";
 import { BACKUP_TREES_MUTANTS } from "./catalog/backup-trees.ts";
 import { BACKUP_VAULT_MUTANTS } from "./catalog/backup-vault.ts";
 import { BACKUP_MUTANTS } from "./catalog/backups.ts";
@@ -176,6 +177,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...LOSS_MUTANTS,
   ...BACKUP_MUTANTS,
   ...BACKUP_TREES_MUTANTS,
+  ...BACKUP_EXTRACT_MUTANTS,
   ...BACKUP_VAULT_MUTANTS,
   ...FORK_MUTANTS,
   ...VOLUME_MUTANTS,

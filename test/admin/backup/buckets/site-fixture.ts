@@ -47,7 +47,7 @@ export async function startSite(isVersioned = true, started?: GatewayFixture) {
     const writer = new BackupWriter(series, { id, base, retention, checkLock: async () => {} });
     const named = {
       ...source,
-      name: "bucket",
+      name: "s3://bucket",
       createdMs: id,
       listItems: source.listItems.bind(source),
       isChild: source.isChild?.bind(source),

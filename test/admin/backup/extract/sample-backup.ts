@@ -19,6 +19,7 @@ import { spawnKelp } from "../../../harness/cluster/daemon.ts";
 import { waitFor } from "../../../harness/cluster/wait.ts";
 import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
 import type { Access } from "../site.ts";
+import { describeDirectory } from "./fixture.ts";
 
 const [KIB, MIB, GIB] = [2 ** 10, 2 ** 20, 2 ** 30];
 /** The only SSE-C object. It is not in expected/, because a backup lacks its key. */
@@ -33,7 +34,7 @@ interface SampleOptions {
   readonly script?: string;
 }
 
-/** Returns the ID and time of each backup of each series, as `kelp backup ls --json` prints them. */
+/** `finishedMs` has the time at which each of the three backups had finished. */
 export async function createSampleBackup(options: SampleOptions) {
   const { directory, remote, bucket, script = KELP_SCRIPT } = options;
   const home = join(directory, "cluster");
@@ -66,11 +67,30 @@ export async function createSampleBackup(options: SampleOptions) {
     fs.rmSync(live, { recursive: true });
     fs.writeFileSync(join(directory, "key"), await kelp("backup key"));
     await copyBucket(remote, bucket, join(directory, "bucket"));
-    const { backups } = JSON.parse(await kelp("backup ls --json"));
-    return { finishedMs, backups };
+    return { finishedMs };
   } finally {
     await up.kill("SIGINT");
     fs.rmSync(home, { recursive: true, force: true });
+  }
+}
+
+/** Extracts each backup from the sample's copy of the bucket, and compares it with expected/. */
+export async function expectExtracted(directory: string, finishedMs: readonly number[]) {
+  const source = ["--from", join(directory, "bucket"), "--backup-key", join(directory, "key")];
+  for (const [index, timeMs] of finishedMs.entries()) {
+    const root = join(directory, `extracted-${index + 1}`);
+    const selection = ["--at", new Date(timeMs).toISOString(), "--to", root];
+    await promisify(execFile)(process.execPath, [
+      KELP_SCRIPT,
+      "backup",
+      "extract",
+      ...source,
+      ...selection,
+    ]);
+    const expected = describeDirectory(join(directory, "expected", `${index + 1}`));
+    assert.deepEqual(describeDirectory(root), expected);
+    for (const path of ["volumes/clone.img", "fs/home/sparse"])
+      assert.ok(fs.statSync(join(root, path)).blocks * 512 < MIB, `${path} is sparse`);
   }
 }
 
@@ -134,12 +154,12 @@ async function changeDataAgain(data: SampleData): Promise<void> {
   await data.writeFile("hard-link", 50, 30);
 }
 
-export function connectS3({ endpoint, accessKey, secretKey }: Access): S3 {
+function connectS3({ endpoint, accessKey, secretKey }: Access): S3 {
   const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
   return new S3({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
 }
 
-export async function copyBucket(remote: Access, Bucket: string, directory: string) {
+async function copyBucket(remote: Access, Bucket: string, directory: string) {
   const client = connectS3(remote);
   for await (const { Contents = [] } of paginateListObjectsV2({ client }, { Bucket }))
     for (const { Key = "" } of Contents) {
