@@ -22,7 +22,7 @@ export interface Entry extends Partial<Pick<Inode, "mode" | "uid" | "gid" | "tar
   /** The sequence number of an object's noncurrent version. */
   readonly version?: number | undefined;
   /** An object's HTTP headers, or a file's extended attributes in base64. */
-  readonly metadata?: Readonly<Record<string, string>>;
+  readonly metadata?: Readonly<Record<string, string>> | undefined;
   /** Set for SSE-C. `read` then yields ciphertext, which can only be verified. */
   readonly needsCustomerKey?: boolean;
   /** Yields the pieces that start at `from` or later, in order. The rest of the file is zeros. */

@@ -56,8 +56,8 @@ export class Journal {
 
   /** Whether the file was complete when it last had this size and modification time. */
   hasFile(path: ByteString, stats: Stats): boolean {
-    const row = this.#sql.get`SELECT stamp FROM files WHERE path = ${path}`;
-    return stats.isFile() && row?.stamp === stampOf(stats);
+    const { stamp } = this.#sql.get`SELECT stamp FROM files WHERE path = ${path}` ?? {};
+    return stats.isFile() && stamp === stampOf(stats);
   }
 
   addFile(path: ByteString, stats: Stats, linkId: string | undefined): void {
@@ -66,7 +66,8 @@ export class Journal {
   }
 
   findLink(linkId: string): ByteString | undefined {
-    return this.#sql.get`SELECT path FROM links WHERE id = ${linkId}`?.path as string | undefined;
+    const { path } = this.#sql.get`SELECT path FROM links WHERE id = ${linkId}` ?? {};
+    return path as string | undefined;
   }
 
   addDirectory(path: ByteString, { mode, uid, gid, modifiedMs }: Attributes): void {
@@ -76,14 +77,15 @@ export class Journal {
 
   /** Yields the added directories, each after its contents, and then forgets them. */
   *takeDirectories(): Generator<[ByteString, Attributes]> {
-    for (const row of this.#sql.iterate`SELECT * FROM directories ORDER BY path DESC`)
-      yield [`${row.path}`, JSON.parse(`${row.attributes}`)];
+    const rows = this.#sql.iterate`SELECT * FROM directories ORDER BY path DESC`;
+    for (const { path, attributes } of rows) yield [`${path}`, JSON.parse(`${attributes}`)];
     this.#sql.run`DELETE FROM directories`;
   }
 
   /** Returns how many bytes of a temporary file are verified and durable. */
   readCheckpoint(name: string): number {
-    return Number(this.#sql.get`SELECT size FROM checkpoints WHERE name = ${name}`?.size ?? 0);
+    const { size = 0 } = this.#sql.get`SELECT size FROM checkpoints WHERE name = ${name}` ?? {};
+    return Number(size);
   }
 
   setCheckpoint(name: string, size: number): void {
