@@ -78,12 +78,13 @@ export class DelayedProgress {
     };
   }
 
-  /** Shows progress towards an unknown total. */
-  showAmount(title: string, amount: string): void {
+  /** Shows progress towards an unknown total. A function is called only if a line is due. */
+  showAmount(title: string, amount: string | (() => string)): void {
     const { isTTY } = process.stderr;
     if (!this.#isDue(isTTY ? REDRAW_MS : LOG_INTERVAL_MS)) return;
     this.#barFor(title).clear();
-    process.stderr.write(`${title} ${amount}${isTTY ? "" : "\n"}`);
+    const text = typeof amount === "string" ? amount : amount();
+    process.stderr.write(`${title} ${text}${isTTY ? "" : "\n"}`);
   }
 
   printLine(text: string): void {

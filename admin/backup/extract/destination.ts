@@ -204,7 +204,8 @@ export class Destination {
     temporary: Buffer,
     onLoss: (loss: string) => Promise<void>,
   ): Promise<"complete" | "damaged" | "lost"> {
-    const from = this.#findResumeOffset(name, temporary);
+    const isLarge = entry.size >= CHECKPOINT_BYTES;
+    const from = isLarge ? this.#findResumeOffset(name, temporary) : 0;
     const file = fs.openSync(temporary, from > 0 ? O_RDWR | O_NOFOLLOW : "wx+", 0o600);
     let [isDamaged, hasData, unsyncedBytes] = [false, from > 0, 0];
     try {
@@ -228,7 +229,7 @@ export class Destination {
       }
       if (isDamaged && !hasData) return "lost";
       fs.ftruncateSync(file, entry.size);
-      this.journal.setCheckpoint(name, 0);
+      if (isLarge) this.journal.setCheckpoint(name, 0);
       if (!isDamaged) this.#setAttributes(temporary, entry);
       await fsync(file);
       return isDamaged ? "damaged" : "complete";
@@ -264,13 +265,10 @@ export class Destination {
   /** Moves a temporary file to `path`. If that name is taken, deletes it and returns false. */
   #publish(temporary: Buffer, path: ByteString): boolean {
     const final = this.#locate(path);
-    try {
-      if (this.#stat(path) !== undefined) return false;
-      if (!tryLink(temporary, final)) fs.renameSync(temporary, final);
-      return true;
-    } finally {
-      fs.rmSync(temporary, { force: true });
-    }
+    const isFree = this.#stat(path) === undefined;
+    if (isFree && !tryLink(temporary, final)) fs.renameSync(temporary, final);
+    else fs.unlinkSync(temporary);
+    return isFree;
   }
 
   #setAttributes(path: Buffer, { mode, uid, gid, modifiedMs }: Attributes): void {

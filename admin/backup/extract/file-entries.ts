@@ -46,8 +46,9 @@ class VisitQueue {
     return visit;
   }
 
-  markVisited(ino: number): void {
-    this.#sql.run`INSERT OR IGNORE INTO visited VALUES (${ino})`;
+  /** Returns whether the inode had been visited before. */
+  markVisited(ino: number): boolean {
+    return this.#sql.run`INSERT OR IGNORE INTO visited VALUES (${ino})`.changes === 0;
   }
 
   isVisited(ino: number): boolean {
@@ -86,8 +87,7 @@ async function* walk(
   for (let visit = queue.pop(); visit !== undefined; visit = queue.pop()) {
     const names = splitPath(visit.path);
     const path = escapePath(names.join("/"));
-    const wasVisited = queue.isVisited(visit.ino);
-    queue.markVisited(visit.ino);
+    const wasVisited = queue.markVisited(visit.ino);
     try {
       const item = await reader.items.get(formatKey(visit.ino));
       const saved = item && (await reader.readInode(item));

@@ -8,12 +8,16 @@ import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import type { ByteString } from "../../../fs/store/schema.ts";
 import type { Entry } from "./entry.ts";
 
+/** Files are recorded in batches of this many. Any other change is committed at once. */
+const MAX_UNCOMMITTED_FILES = 256;
+
 export type Attributes = Pick<Entry, "mode" | "uid" | "gid" | "modifiedMs">;
 
 /** Paths are relative to the destination. */
 export class Journal {
   readonly #database: DatabaseSync;
   readonly #sql: ReturnType<DatabaseSync["createTagStore"]>;
+  #uncommittedCount = 0;
 
   /** Locks the file until `close`, or until the process ends. */
   constructor(file: string) {
@@ -30,9 +34,10 @@ export class Journal {
         CREATE TABLE IF NOT EXISTS links (id TEXT PRIMARY KEY, path TEXT) WITHOUT ROWID;
         CREATE TABLE IF NOT EXISTS directories (path TEXT PRIMARY KEY, attributes TEXT);
         CREATE TABLE IF NOT EXISTS checkpoints (name TEXT PRIMARY KEY, size INTEGER);
-        COMMIT`);
+        COMMIT;
+        BEGIN`);
     } catch (error) {
-      this.close();
+      this.#database.close();
       throw errorWithHint(
         "BUSY",
         `cannot open ${file}: ${(error as Error).message}`,
@@ -42,7 +47,8 @@ export class Journal {
   }
 
   close(): void {
-    this.#database.close();
+    using _ = this.#database;
+    this.#commit();
   }
 
   readBackup(name: string) {
@@ -52,6 +58,7 @@ export class Journal {
 
   addBackup(name: string, series: string, id: number): void {
     this.#sql.run`INSERT OR IGNORE INTO backups VALUES (${name}, ${series}, ${id})`;
+    this.#commit();
   }
 
   /** Whether the file was complete when it last had this size and modification time. */
@@ -63,6 +70,8 @@ export class Journal {
   addFile(path: ByteString, stats: Stats, linkId: string | undefined): void {
     this.#sql.run`INSERT OR REPLACE INTO files VALUES (${path}, ${stampOf(stats)})`;
     if (linkId) this.#sql.run`INSERT OR REPLACE INTO links VALUES (${linkId}, ${path})`;
+    this.#uncommittedCount += 1;
+    if (this.#uncommittedCount >= MAX_UNCOMMITTED_FILES) this.#commit();
   }
 
   findLink(linkId: string): ByteString | undefined {
@@ -73,6 +82,7 @@ export class Journal {
   addDirectory(path: ByteString, { mode, uid, gid, modifiedMs }: Attributes): void {
     const attributes = JSON.stringify({ mode, uid, gid, modifiedMs });
     this.#sql.run`INSERT OR REPLACE INTO directories VALUES (${path}, ${attributes})`;
+    this.#commit();
   }
 
   /** Yields the added directories, each after its contents, and then forgets them. */
@@ -91,6 +101,13 @@ export class Journal {
   setCheckpoint(name: string, size: number): void {
     if (size === 0) this.#sql.run`DELETE FROM checkpoints WHERE name = ${name}`;
     else this.#sql.run`INSERT OR REPLACE INTO checkpoints VALUES (${name}, ${size})`;
+    this.#commit();
+  }
+
+  #commit(): void {
+    // SQLite ends the transaction by itself after an error such as a full disk.
+    if (this.#database.isTransaction) this.#database.exec("COMMIT; BEGIN");
+    this.#uncommittedCount = 0;
   }
 }
 

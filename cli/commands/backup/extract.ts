@@ -100,7 +100,7 @@ async function extract(
   const report = await new Extraction(found, {
     ...{ action, target, id: flags.id, atMs: flags.at, includesVersions: flags.versions, onItem },
     onProgress: ({ files, bytes }) =>
-      progress.showAmount(title, `${formatQuantity(files, "file")}, ${formatBytes(bytes)}`),
+      progress.showAmount(title, () => `${formatQuantity(files, "file")}, ${formatBytes(bytes)}`),
   })
     .run()
     .finally(() => progress.clear());

@@ -115,7 +115,8 @@ test("restores links, holes, modes and times, but no setuid bits or devices", as
   expect([problems, items]).toMatchObject([0, [{ name: "fs:home/device", outcome: "skipped" }]]);
   const tree = describeDirectory(join(root, "fs/home"));
   expect(Object.keys(tree).sort()).toEqual(["dir/hole", "dir/\xff", "large", "small", "symlink"]);
-  expect(tree).toMatchObject({ "dir/\xff": tree.small, symlink: "-> /etc" });
+  const { small } = tree;
+  expect(tree).toMatchObject({ "dir/\xff": small, symlink: "-> /etc" });
   const stat = (path: string) => fs.lstatSync(join(root, "fs/home", path));
   expect(stat("small")).toMatchObject({ nlink: 2, mode: 0o100750, uid: process.getuid?.() });
   expect(stat("dir").mode).toBe(0o40750);

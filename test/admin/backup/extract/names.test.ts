@@ -15,7 +15,7 @@ test("keeps ordinary names", () => {
   expect(mapName("\xff\n")).toBe("\xff\n");
 });
 
-test("gives each key and version a path of its own inside the directory", () => {
+test("gives each key and version a path of its own inside the directory", async () => {
   const check = (all: string[]) => {
     const paths = all.flatMap((key) => {
       const role = all.some((other) => other.startsWith(`${key}/`)) ? "shadowed" : "file";
@@ -29,5 +29,5 @@ test("gives each key and version a path of its own inside the directory", () => 
     const isDirectoryToo = (file: string) => files.some((other) => other.startsWith(`${file}/`));
     expect(files.filter(isDirectoryToo)).toEqual([]);
   };
-  fc.assert(fc.property(fc.uniqueArray(keys, { maxLength: 20 }), check), { numRuns: 200 });
+  await fc.assert(fc.property(fc.uniqueArray(keys, { maxLength: 20 }), check), { numRuns: 200 });
 });
