@@ -161,21 +161,8 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
           5_000,
         );
       await settle();
-      const daemons = processesWith(cluster.directory);
-      const startCpuSeconds = totalCpuSeconds(daemons);
-      const own = await time(setup, [
-        process.execPath,
-        KELP_SCRIPT,
-        ...args,
-        "--dir",
-        cluster.directory,
-      ]);
-      const cpuSeconds = own.cpuSeconds + totalCpuSeconds(daemons) - startCpuSeconds;
-      results.push({
-        what: `${what}, Kelp, CPU time with the cluster`,
-        value: cpuSeconds,
-        unit: "s",
-      });
+      const own = await timeKelp(setup, cluster, args);
+      results.push({ what: `${what}, Kelp, CPU time`, value: own.cpuSeconds, unit: "s" });
       results.push(...describe(`${what}, Kelp`, own, { atMost: MAX_MEMORY_MIB }));
       results.push(...describeLinkUse(`${what}, Kelp`, bytes, own.seconds));
       if (!BENCH_SIDES.includes("peer")) return own.seconds;
@@ -218,6 +205,14 @@ function compare(setup: Setup, noun: string, open: (site: Site) => Promise<DataS
       await data.close();
     }
   });
+}
+
+/** The CPU time includes that of the cluster's daemons. */
+async function timeKelp(setup: Setup, { directory }: LocalKelp, args: readonly string[]) {
+  const daemons = processesWith(directory);
+  const startSeconds = totalCpuSeconds(daemons);
+  const run = await time(setup, [process.execPath, KELP_SCRIPT, ...args, "--dir", directory]);
+  return { ...run, cpuSeconds: run.cpuSeconds + totalCpuSeconds(daemons) - startSeconds };
 }
 
 async function measureExtract(setup: Setup, noun: string, keyFile: string, restoreSeconds: number) {

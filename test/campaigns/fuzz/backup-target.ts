@@ -33,10 +33,10 @@ import { MemoryStore } from "../../admin/backup/memory-store.ts";
 import { REAL_IO } from "../../admin/backup/real-io.ts";
 import { TransferFixture } from "../../block/transfer/fixture.ts";
 import { fuzzBucketHeader, fuzzBucketItem } from "./bucket-tree-trial.ts";
+import { checkExtraction } from "./extract-trial.ts";
 import { fuzzFileHeader, fuzzFileTree, fuzzRestoreRequest } from "./file-tree-trial.ts";
 import { mutateBinary } from "./mutate.ts";
 import { HostileRemote } from "./remote-target.ts";
-import { checkExtraction } from "./extract-trial.ts";
 import { encodeInput, succeeds, type Trial, trialTarget } from "./trial.ts";
 
 /** A forger can compute the hashes in names, so they must not keep inputs from the decoders. */

@@ -12,8 +12,8 @@ import { privateAcl } from "../../../gateway/s3/access/acl.ts";
 import { storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
 import { storedHistory } from "../../../gateway/store/bucket-history.ts";
 import { type Site, startSite } from "../../admin/backup/buckets/site-fixture.ts";
-import { mutateBinary, oneOf } from "./mutate.ts";
 import { checkExtraction } from "./extract-trial.ts";
+import { mutateBinary, oneOf } from "./mutate.ts";
 import { encodeInput, succeeds, type Trial } from "./trial.ts";
 
 const SETTINGS = {

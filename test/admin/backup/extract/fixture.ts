@@ -1,7 +1,6 @@
 /** Runs extractions, and describes their results. */
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
-import { findNonZero } from "../../../../block/volume/writer.ts";
 import { Destination } from "../../../../admin/backup/extract/destination.ts";
 import {
   Extraction,
@@ -10,6 +9,7 @@ import {
   type Selection,
 } from "../../../../admin/backup/extract/extract.ts";
 import type { Repository } from "../../../../admin/repository/repository.ts";
+import { findNonZero } from "../../../../block/volume/writer.ts";
 
 /** `to` is "list", "verify" or a directory. */
 export async function extract(
