@@ -39,6 +39,7 @@ import {
 } from "../repository/listing.ts";
 import { findLossPin } from "../repository/pins.ts";
 import type { Repository } from "../repository/repository.ts";
+import type { S3Store } from "../repository/s3-store.ts";
 import {
   type KeptBackup,
   kindOfSeries,
@@ -515,6 +516,19 @@ function describeMissingBackup(history: History): string[] {
 }
 
 /**
+ * Throws if the remote shows signs of tampering (invariant P23). Otherwise returns advice on --at
+ * for use after a break-in, which is empty if there is no time to suggest.
+ */
+export async function checkUntampered(store: S3Store, repository: Repository): Promise<string> {
+  const { isTampered, suggestedMs } = await findTampering(store, repository);
+  const time = suggestedMs && formatInstant(suggestedMs);
+  const advice = time ? `After a break-in, add --at ${time} or an earlier time.` : "";
+  if (!isTampered) return advice;
+  const hint = advice || "After a break-in, add --at with a time before it.";
+  throw errorWithHint("IO", "backups were overwritten or deleted on the remote", hint);
+}
+
+/**
  * Opens the repository, and calls `body` with the selected series, sorted by name. Without `atMs`,
  * it throws if the remote shows signs of tampering (invariant P23).
  */
@@ -528,11 +542,7 @@ function withHistories<T>(
   return withRepository(context, input, async (repository, store) => {
     const isLatest = input.atMs === undefined;
     if (!isLatest && (await isMinio(store))) context.caller.progress?.printLine(MINIO_WARNING);
-    const signs = isLatest ? await findTampering(store, repository) : undefined;
-    const time = signs?.suggestedMs && formatInstant(signs.suggestedMs);
-    const advice = time ? `After a break-in, add --at ${time} or an earlier time.` : "";
-    if (signs?.isTampered)
-      throw errorWithHint("IO", "backups were overwritten or deleted on the remote", advice);
+    const advice = isLatest ? await checkUntampered(store, repository) : "";
     const all = await Series.list(repository);
     if (all.length === 0) {
       const hint = "Check the bucket and prefix. Another cluster's backups need its --backup-key.";

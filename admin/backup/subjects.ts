@@ -86,12 +86,17 @@ export function formatSeriesName(kind: HistoryKind, name: string): string {
   return kind === "volume" ? checkName("volume", name) : formatTarget({ kind, name });
 }
 
+/** Like `parseTarget`, but also accepts a plain volume name. */
+export function parseSubjectPath(text: string) {
+  return parseTarget(text.includes(":") ? text : `volume:${text}`);
+}
+
 /**
  * Parses `s3://BUCKET`, `fs:NAME`, `volume:NAME` or a plain volume name. In the result, `name` is
  * the subject's name and `series` is the name of its series.
  */
 export function parseSeriesName(text: string) {
-  const target = parseTarget(text.includes(":") ? text : `volume:${text}`);
+  const target = parseSubjectPath(text);
   if (target.path !== "") throw usageError(`expected a name without a path, but got ${text}`);
   return { ...target, series: formatSeriesName(target.kind, target.name) };
 }

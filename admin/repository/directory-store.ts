@@ -2,21 +2,24 @@
 import { constants } from "node:fs";
 import { open, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { isSystemError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, isSystemError } from "../../cluster/base/operation-error.ts";
 import { refuseWrite } from "./as-of.ts";
 import type { ObjectStore, StoredObject } from "./repository.ts";
 
 /** Several times the largest object of a backup. */
 const MAX_OBJECT_BYTES = 32 << 20;
 const MISSING = ["ENOENT", "ENOTDIR", "ENAMETOOLONG"];
-/** A bad sector makes one object unreadable, and must not stop the others. */
-const UNREADABLE = [...MISSING, "EIO", "ELOOP"];
+/** A bad sector or a wrong mode makes one object unreadable, and must not stop the others. */
+const UNREADABLE = ["EACCES", "EIO", "ELOOP", "ENXIO", "EPERM"];
 
 export class DirectoryStore implements ObjectStore {
   readonly #root: string;
+  readonly #onUnreadable: (problem: string) => void;
 
-  constructor(root: string) {
+  /** An unreadable object counts as missing, after `onUnreadable` has received the cause. */
+  constructor(root: string, onUnreadable: (problem: string) => void) {
     this.#root = root;
+    this.#onUnreadable = onUnreadable;
   }
 
   readonly put = refuseWrite;
@@ -34,8 +37,11 @@ export class DirectoryStore implements ObjectStore {
       const stats = await file.stat();
       return stats.isFile() && stats.size <= MAX_OBJECT_BYTES ? await file.readFile() : undefined;
     } catch (error) {
-      if (isSystemError(error) && UNREADABLE.includes(error.code ?? "")) return undefined;
-      throw error;
+      if (!isSystemError(error)) throw error;
+      if (UNREADABLE.includes(error.code ?? ""))
+        this.#onUnreadable(`cannot read ${name}: ${error.code}`);
+      else if (!MISSING.includes(error.code ?? "")) throw error;
+      return undefined;
     }
   }
 
@@ -47,8 +53,10 @@ export class DirectoryStore implements ObjectStore {
         etag: "",
       }));
     } catch (error) {
-      if (isSystemError(error) && MISSING.includes(error.code ?? "")) return [];
-      throw error;
+      if (!isSystemError(error)) throw error;
+      if (MISSING.includes(error.code ?? "")) return [];
+      const hint = "Make the directory readable, or name one bucket, volume or file system.";
+      throw errorWithHint("IO", `cannot list the copy: ${error.message}`, hint, error);
     }
   }
 }

@@ -118,7 +118,7 @@ export async function selectBackup(
   if (backup === undefined)
     throw new OperationError(
       "NOT_FOUND",
-      "no complete backup matches; choose an --id from kelp backup ls",
+      "no complete backup matches; list the backups, and choose a later --id or --at",
     );
   const manifest = await series.readManifest(backup.id);
   if (manifest === undefined) throw damageError(backup.id);

@@ -19,7 +19,7 @@ const PAGE_SIZE = 256;
 /** The longest path in a diff or a copy. The limit also ends a cycle in damaged metadata. */
 const MAX_PATH_SIZE = 64 << 10;
 
-const toByteString = (text: string): ByteString => Buffer.from(text).toString("latin1");
+export const toByteString = (text: string): ByteString => Buffer.from(text).toString("latin1");
 
 /** Writes backslashes, unprintable characters and the bytes of invalid UTF-8 as `\xNN`. */
 export function escapePath(path: ByteString): string {

@@ -1,8 +1,10 @@
 /** Lists the objects of a bucket's backup as files, and decrypts their data. */
 import { readAhead } from "../../../block/transfer/changes.ts";
 import type { ObjectData } from "../../../client/class/bucket-index/index-values.ts";
+import { DYNAMIC_MANIFEST } from "../../../client/s3/protocol/object-headers.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import { tryDecode } from "../../../cluster/wire/codec.ts";
+import { toByteString } from "../../../fs/snapshots/files.ts";
 import type { ByteString } from "../../../fs/store/schema.ts";
 import { rangeOfPath } from "../../../gateway/history/past.ts";
 import type { ReadSegment } from "../../../gateway/history/version-writer.ts";
@@ -13,7 +15,7 @@ import type { TreeItem, TreeReader } from "../../repository/tree.ts";
 import { listPieceRanges, versionValue } from "../buckets/format.ts";
 import { isGap, listKeys, readVersion } from "../buckets/reader.ts";
 import { describeDamage, type Entry, type Loss, lostRange, type Piece } from "./entry.ts";
-import { type KeyRole, mapKey, toByteString } from "./names.ts";
+import { type KeyRole, mapKey } from "./names.ts";
 
 const MAX_DATE_MS = 8.64e15;
 
@@ -72,7 +74,20 @@ async function hasKeysBelow(reader: TreeReader, key: string): Promise<boolean> {
   return false;
 }
 
-async function chooseRole(reader: TreeReader, key: string, size: number): Promise<KeyRole> {
+/** Returns undefined unless the object is a Swift large object. */
+function describeSegments(isStatic: boolean, prefix: string | undefined): string | undefined {
+  if (!isStatic && prefix === undefined) return undefined;
+  const segments = isStatic ? "that its manifest lists" : `whose names start with ${prefix}`;
+  return `it is a Swift large object; to get its data, join the objects ${segments}`;
+}
+
+async function chooseRole(
+  reader: TreeReader,
+  key: string,
+  size: number,
+  isManifest: boolean,
+): Promise<KeyRole> {
+  if (isManifest) return "manifest";
   if (key.endsWith("/") && size === 0) return "directory";
   return (await hasKeysBelow(reader, key)) ? "shadowed" : "file";
 }
@@ -87,7 +102,10 @@ async function openObject(
   if (stored === undefined || metadata === undefined) return undefined;
   const { envelope, headers } = metadata;
   const { size } = version.summary;
-  const role = isCurrent ? await chooseRole(reader, key, size) : version.sequence;
+  const isStatic = version.extras?.largeObject !== undefined;
+  const segmentsNote = describeSegments(isStatic, headers.get(DYNAMIC_MANIFEST));
+  const isManifest = segmentsNote !== undefined;
+  const role = isCurrent ? await chooseRole(reader, key, size, isManifest) : version.sequence;
   const names = mapKey(key, role);
   const needsCustomerKey = envelope?.mode === "SSE-C";
   return {
@@ -100,6 +118,7 @@ async function openObject(
     version: isCurrent ? undefined : version.sequence,
     metadata: Object.fromEntries(headers),
     needsCustomerKey,
+    segmentsNote,
     async *read(from) {
       if (envelope === undefined || needsCustomerKey)
         return yield* readData(stored.data, readSegment, from);

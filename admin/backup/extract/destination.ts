@@ -7,25 +7,26 @@
  * against another process that replaces directories during the run. The top-level directories are
  * private for that reason.
  *
- * Calls other than `fsync` are synchronous. That is faster, and no other entry can take a name
+ * Calls other than syncs are synchronous. That is faster, and no other entry can take a name
  * between its check and its use.
  */
 import { execFileSync } from "node:child_process";
 import { hash } from "node:crypto";
 import * as fs from "node:fs";
-import { promisify } from "node:util";
 import { assert } from "../../../cluster/base/assert.ts";
 import {
+  errorWithHint,
   isOperationError,
   isSystemError,
   OperationError,
 } from "../../../cluster/base/operation-error.ts";
-import { escapePath } from "../../../fs/snapshots/files.ts";
+import { escapePath, toByteString } from "../../../fs/snapshots/files.ts";
 import type { ByteString } from "../../../fs/store/schema.ts";
 import type { Entry } from "./entry.ts";
 import { hasContents, writeSparse } from "./file-data.ts";
-import { type Attributes, Journal } from "./journal.ts";
-import { escapeName, isPlainName, toByteString } from "./names.ts";
+import { FileSyncer } from "./file-sync.ts";
+import { type Attributes, isDatabaseError, Journal } from "./journal.ts";
+import { escapeName, isPlainName } from "./names.ts";
 
 const STATE_DIRECTORY = ".kelp-extract";
 const JOURNAL = "journal";
@@ -35,11 +36,10 @@ const MAX_CHECKED_DIRECTORIES = 4_096;
 /** The errors of file systems without modes or hard links, such as FAT, and of too many links. */
 const UNSUPPORTED = ["EPERM", "ENOTSUP", "ENOSYS", "EMLINK"];
 /** Errors that concern one file. Any other, such as a full disk, ends the extraction. */
-const FILE_ERRORS = /^E(?:ACCES|EXIST|FBIG|ILSEQ|INVAL|NAMETOOLONG|NOENT|NOTSUP|PERM)$/;
+const FILE_ERRORS = /^E(?:ACCES|EXIST|FBIG|ILSEQ|INVAL|NAMETOOLONG|NOENT|NOSYS|NOTSUP|PERM)$/;
 const DEVICE_TYPES = { block: "b", character: "c", fifo: "p" } as const;
 
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY, O_RDWR } = fs.constants;
-const fsync = promisify(fs.fsync);
 
 export interface Placement {
   readonly outcome: "written" | "existing" | "skipped" | "failed";
@@ -51,6 +51,7 @@ export interface Placement {
 export class Destination {
   readonly journal: Journal;
   readonly #root: ByteString;
+  readonly #syncer: FileSyncer;
   readonly #isPrivileged: boolean;
   readonly #checkedDirectories = new Set<ByteString>();
   /** The files in progress that have several names, by `Entry.linkId`. */
@@ -64,6 +65,7 @@ export class Destination {
     this.#isPrivileged = isPrivileged;
     this.#ensureDirectory([STATE_DIRECTORY]);
     const state = `${root}/${STATE_DIRECTORY}`;
+    this.#syncer = new FileSyncer(state);
     const names = fs.readdirSync(state);
     // SQLite follows links.
     for (const name of names.filter((each) => each.startsWith(JOURNAL)))
@@ -117,8 +119,8 @@ export class Destination {
     const path = names.join("/");
     if (type === "directory") {
       const isNew = this.#stat(path) === undefined;
-      if (isNew) this.journal.addDirectory(path, entry);
       this.#ensureDirectory(names);
+      this.journal.setAttributes(path, entry);
       return { outcome: isNew ? "written" : "existing" };
     }
     const placement = await this.#place(entry, path, onLoss);
@@ -223,7 +225,7 @@ export class Destination {
         if (isDamaged || unsyncedBytes < CHECKPOINT_BYTES) continue;
         const end = piece.offset + piece.data.byteLength;
         fs.ftruncateSync(file, end);
-        await fsync(file);
+        await this.#syncer.sync(file);
         this.journal.setCheckpoint(name, end);
         unsyncedBytes = 0;
       }
@@ -231,14 +233,17 @@ export class Destination {
       fs.ftruncateSync(file, entry.size);
       if (isLarge) this.journal.setCheckpoint(name, 0);
       if (!isDamaged) this.#setAttributes(temporary, entry);
-      await fsync(file);
+      await this.#syncer.sync(file);
       return isDamaged ? "damaged" : "complete";
     } finally {
       fs.closeSync(file);
     }
   }
 
-  /** Returns 0, after removing the temporary file, unless that file can be continued. */
+  /**
+   * Returns the checkpoint of a temporary file, or 0 if it has none. If the file is missing, too
+   * short or a link, this discards both the file and the checkpoint, and returns 0.
+   */
   #findResumeOffset(name: string, temporary: Buffer): number {
     const offset = this.journal.readCheckpoint(name);
     if (offset === 0) return 0;
@@ -290,9 +295,12 @@ export class Destination {
       const path = names.slice(0, depth).join("/");
       if (checked.has(path)) continue;
       const stats = this.#stat(path);
-      if (stats === undefined) fs.mkdirSync(this.#locate(path), depth === 1 ? 0o700 : 0o755);
-      else if (!stats.isDirectory())
-        throw new OperationError("EXISTS", `${escapePath(path)} exists, and is not a directory`);
+      if (stats === undefined) {
+        // The top-level directories are not in the backup, and stay private.
+        if (depth > 1) this.journal.addDirectory(path);
+        fs.mkdirSync(this.#locate(path), depth === 1 ? 0o700 : 0o755);
+      } else if (!stats.isDirectory())
+        throw new OperationError("EXISTS", `${escapePath(path)} is not a directory; move it away`);
       checked.add(path);
     }
   }
@@ -306,7 +314,18 @@ export class Destination {
   }
 }
 
-/** Throws an error that concerns more than one file. */
+/** Adds advice to an error of the destination's disk or journal. Returns any other unchanged. */
+export function explainDestinationError(error: unknown): unknown {
+  // The journal may also fail to close after the first error.
+  if (error instanceof SuppressedError) return explainDestinationError(error.suppressed);
+  const isLocal = isSystemError(error) || isDatabaseError(error);
+  if (!isLocal) return error;
+  const hint =
+    "Check that the destination is writable and has space. Repeat the command to resume.";
+  return errorWithHint("IO", `cannot extract: ${error.message}`, hint, error);
+}
+
+/** Turns an error that concerns one file into a failed placement. Rethrows any other error. */
 function describeFileError(error: unknown): Placement {
   const isRefused = isOperationError(error, "EXISTS") || isOperationError(error, "REJECTED");
   if (isRefused || (isSystemError(error) && FILE_ERRORS.test(error.code ?? "")))

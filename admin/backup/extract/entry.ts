@@ -25,6 +25,8 @@ export interface Entry extends Partial<Pick<Inode, "mode" | "uid" | "gid" | "tar
   readonly metadata?: Readonly<Record<string, string>> | undefined;
   /** Set for SSE-C. `read` then yields ciphertext, which can only be verified. */
   readonly needsCustomerKey?: boolean;
+  /** Set for a Swift large object, to say where its data is. `read` then yields its manifest. */
+  readonly segmentsNote?: string | undefined;
   /** Yields the pieces that start at `from` or later, in order. The rest of the file is zeros. */
   read(from: number): AsyncIterable<Piece> | Iterable<Piece>;
 }

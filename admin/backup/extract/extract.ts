@@ -4,32 +4,37 @@
  */
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import {
+  errorWithHint,
   flattenMessage,
   isOperationError,
   OperationError,
 } from "../../../cluster/base/operation-error.ts";
-import { Semaphore } from "../../../cluster/base/waiters.ts";
+import { Semaphore, Waiters } from "../../../cluster/base/waiters.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
-import { escapePath } from "../../../fs/snapshots/files.ts";
+import { escapePath, toByteString } from "../../../fs/snapshots/files.ts";
 import { findLoss, type History, readHistories, selectBackup } from "../../repository/listing.ts";
 import type { Repository } from "../../repository/repository.ts";
-import { type Manifest, Series, STATE } from "../../repository/series.ts";
+import { type KeptBackup, type Manifest, Series, STATE } from "../../repository/series.ts";
 import { damagedBackup, TreeReader } from "../../repository/tree.ts";
-import { formatTarget, parseTarget } from "../../view/history.ts";
+import { formatInstant, formatTarget, type parseTarget } from "../../view/history.ts";
+import { seriesToTarget } from "../../view/protection.ts";
 import { FileTreeReader } from "../files/format.ts";
 import { describeBackup, listDoubts, NO_INVENTORY, readArchive } from "../restore.ts";
 import { clusterState } from "../state/archive.ts";
-import { formatSeriesName, parseSeriesName } from "../subjects.ts";
+import { formatSeriesName, parseSeriesName, parseSubjectPath } from "../subjects.ts";
 import { listObjects } from "./bucket-entries.ts";
 import type { Destination, Placement } from "./destination.ts";
 import { describeDamage, type Entry, type Loss, type Piece } from "./entry.ts";
 import { listFiles } from "./file-entries.ts";
 import { MasterKeys } from "./master-keys.ts";
-import { mapName, toByteString } from "./names.ts";
+import { mapName } from "./names.ts";
 
-const MIB = 1 << 20;
-/** The data in flight. A file counts with at least 1 MiB. */
-const MAX_IN_FLIGHT_MIB = 32;
+/** Most files in progress only wait for their sync, which is cheaper in large batches. */
+const MAX_OPEN_FILES = 256;
+/** Maximum files whose data is being read from the backup. */
+const MAX_READING_FILES = 32;
+/** No further file starts while the sizes of those in progress add up to this. */
+const MAX_OPEN_BYTES = 32 << 20;
 
 export interface Selection {
   /** s3://BUCKET[/PATH], volume:NAME or fs:NAME[/PATH]. Undefined selects all subjects. */
@@ -56,26 +61,49 @@ export interface ExtractOptions extends Selection {
   onProgress?(done: { readonly files: number; readonly bytes: number }): void;
 }
 
-/** Returns the backups of the target's subject, or of all subjects. Throws if there are none. */
-export async function findBackups(repository: Repository, target: string | undefined) {
-  const subject = target === undefined ? undefined : parseExtractTarget(target);
+/**
+ * Returns the backups of the target's subject, or of all subjects. Throws if there are none, or if
+ * all are later than the selection allows.
+ */
+export async function findBackups(repository: Repository, selection: Selection) {
+  const { target } = selection;
+  const subject = target === undefined ? undefined : parseSubjectPath(target);
   const names = subject ? [formatSeriesName(subject.kind, subject.name)] : [STATE];
   const listed = subject ? undefined : await Series.list(repository);
   const { histories, hasInventory } = await readHistories(repository, names, listed);
   const isFound = ({ backups, damaged, expectedMs }: History) =>
     backups.length + damaged.length > 0 || expectedMs;
-  if (histories.some(isFound))
-    return { repository, histories, lacksInventory: !subject && !hasInventory };
-  const problem = hasInventory
-    ? `there is no backup of ${target ?? "anything"}; omit the name to list the backups`
-    : `found no backups in ${repository.directory}; check the location, the key and --at`;
-  throw new OperationError("NOT_FOUND", problem);
+  if (!histories.some(isFound)) {
+    const problem = hasInventory
+      ? `there is no backup of ${target ?? "anything"}; omit the name to list the backups`
+      : `found no backups in ${repository.directory}; check the location, the key and --at`;
+    throw new OperationError("NOT_FOUND", problem);
+  }
+  checkNotTooEarly(histories, selection);
+  // Only the inventory reveals that the newest backups are missing, even for a single subject.
+  return { repository, histories, lacksInventory: !hasInventory };
 }
 
 export type FoundBackups = Awaited<ReturnType<typeof findBackups>>;
 
-function parseExtractTarget(target: string) {
-  return parseTarget(target.includes(":") ? target : `volume:${target}`);
+function checkNotTooEarly(histories: readonly History[], selection: Selection): void {
+  const complete = histories
+    .flatMap(({ name, backups }) => (name === STATE ? [] : backups))
+    .filter(({ kind }) => kind === "complete");
+  if (complete.length === 0 || complete.some((each) => isSelected(each, selection))) return;
+  const first = complete.reduce((left, right) => (right.createdMs < left.createdMs ? right : left));
+  const problem = `no backup is that old; the first has the ID ${first.id}, and is from ${formatInstant(first.createdMs)}`;
+  throw errorWithHint("NOT_FOUND", problem, "Choose a later --at or --id.");
+}
+
+export function isSelected(backup: KeptBackup, { id = Infinity, atMs = Infinity }: Selection) {
+  return backup.id <= id && backup.createdMs <= atMs;
+}
+
+/** A series without a readable manifest may be known only by its directory. */
+function formatSubject({ name, series }: History): string {
+  if (name === STATE) return "cluster state";
+  return name === series.directory ? name : seriesToTarget(name);
 }
 
 /** Returns the highest ID that the selection allows, or undefined if it allows all. */
@@ -89,6 +117,7 @@ export class Extraction {
   readonly #found: FoundBackups;
   readonly #options: ExtractOptions;
   readonly #masterKeys: MasterKeys;
+  readonly #readSlots = new Semaphore(MAX_READING_FILES);
   readonly #report = {
     backups: [] as ReturnType<typeof describeBackup>[],
     /** The complete files, including the `existing` ones that the destination already had. */
@@ -116,7 +145,7 @@ export class Extraction {
       await this.#processSubject(history).catch(async (error: unknown) => {
         if (isOperationError(error, "TIMEOUT")) throw error;
         const problem = isOperationError(error) ? error.message : describeDamage(error);
-        await this.#fail(history.name, flattenMessage(problem));
+        await this.#fail(formatSubject(history), flattenMessage(problem));
       });
     }
     if (typeof action === "object") action.finishDirectories();
@@ -124,17 +153,19 @@ export class Extraction {
   }
 
   async #processSubject(history: History): Promise<void> {
-    const { name, series } = history;
+    const name = formatSubject(history);
     const loss = findLoss(history);
     if (loss !== undefined) await this.#fail(name, loss);
     const manifest = await this.#selectBackup(history);
     if (manifest === undefined) {
-      const note = "it had no backup at that time, or was deleted; name it to get its last one";
+      if (loss !== undefined) return;
+      const note =
+        "it was deleted, or had no backup yet; list the backups, then give its name and an --id";
       return await this.#addItem({ name, outcome: "skipped", note });
     }
     const backup = describeBackup(history, manifest);
     for (const doubt of listDoubts(backup, manifest)) await this.#fail(name, doubt);
-    if (name === STATE) decode(clusterState, await readArchive(series, manifest));
+    if (history.name === STATE) decode(clusterState, await readArchive(history.series, manifest));
     else await this.#processEntries(history, manifest);
     this.#report.backups.push(backup);
   }
@@ -149,7 +180,7 @@ export class Extraction {
     const manifest = await selectBackup(history, { id, isNamed: target !== undefined });
     const { directory } = history.series;
     if (begun && (begun.series !== directory || begun.id !== manifest?.backup.id)) {
-      const problem = `the destination has its backup ${begun.id}; choose another directory`;
+      const problem = `the destination was started with another backup (ID ${begun.id}); give --to a new directory, or repeat the first command`;
       throw new OperationError("EXISTS", problem);
     }
     if (manifest) journal?.addBackup(history.name, directory, manifest.backup.id);
@@ -159,27 +190,32 @@ export class Extraction {
   async #processEntries(history: History, manifest: Manifest): Promise<void> {
     const { target, action } = this.#options;
     const subject = parseSeriesName(history.name);
-    const path = target === undefined ? "" : parseExtractTarget(target).path;
+    const path = target === undefined ? "" : parseSubjectPath(target).path;
     const entries = this.#listEntries(history.series, manifest, { ...subject, path });
-    const budget = new Semaphore(MAX_IN_FLIGHT_MIB);
+    const finished = new Waiters();
+    let openBytes = 0;
     let isEmpty = true;
-    async function* admit() {
+    async function* admitEntries() {
       for await (const entry of entries) {
         isEmpty = false;
-        for (let count = weigh(entry); count > 0; count--) await budget.acquire();
+        while (openBytes >= MAX_OPEN_BYTES) await finished.wait();
+        openBytes += sizeOf(entry);
         yield entry;
       }
     }
     // A listing keeps the order of the entries.
-    const slots = new Semaphore(action === "list" ? 1 : MAX_IN_FLIGHT_MIB);
-    await forEachConcurrently(admit(), slots, (entry) =>
-      this.#processEntry(formatTarget({ ...subject, path: entry.path }), entry).finally(() => {
-        for (let count = weigh(entry); count > 0; count--) budget.release();
-      }),
-    );
+    const slots = new Semaphore(action === "list" ? 1 : MAX_OPEN_FILES);
+    await forEachConcurrently(admitEntries(), slots, async (entry) => {
+      try {
+        await this.#processEntry(formatTarget({ ...subject, path: entry.path }), entry);
+      } finally {
+        openBytes -= sizeOf(entry);
+        finished.wakeAll();
+      }
+    });
     if (!isEmpty || path === "") return;
-    const hint = subject.kind === "bucket" ? "; end a folder with a slash" : "";
-    throw new OperationError("NOT_FOUND", `backup ${manifest.backup.id} has no ${path}${hint}`);
+    const hint = subject.kind === "bucket" ? "end a folder with a slash" : "check the path";
+    throw new OperationError("NOT_FOUND", `backup ${manifest.backup.id} has no ${path}; ${hint}`);
   }
 
   #listEntries(
@@ -199,10 +235,10 @@ export class Extraction {
   async #processEntry(name: string, entry: Entry | Loss): Promise<void> {
     if ("loss" in entry) return await this.#fail(name, entry.loss);
     const { action } = this.#options;
-    const { type, size, modifiedMs, version, metadata } = entry;
+    const { type, size, modifiedMs, version, metadata, segmentsNote } = entry;
     const item = { name, type, size, modifiedMs, version };
     if (action === "list") {
-      const note = entry.needsCustomerKey ? "SSE-C" : undefined;
+      const note = entry.needsCustomerKey ? "SSE-C" : segmentsNote;
       return await this.#addItem({ ...item, metadata, note, outcome: "listed" });
     }
     const onLoss = (note: string) => this.#addItem({ ...item, note, outcome: "failed" });
@@ -214,14 +250,17 @@ export class Extraction {
     const placement = await action.add({ ...entry, read }, onLoss);
     const { outcome, note } = placement;
     const isComplete = outcome === "written" || outcome === "existing";
-    if (isComplete) this.#countFile(entry, outcome === "existing");
     const isMoved = isComplete && entry.isRenamed;
     const file = isMoved ? escapePath(entry.names.join("/")) : placement.file;
+    if (isComplete && segmentsNote !== undefined)
+      return await this.#addItem({ ...item, outcome: "skipped", file, note: segmentsNote });
+    if (isComplete) this.#countFile(entry, outcome === "existing");
     if (file ?? note) await this.#addItem({ ...item, outcome, file, note });
   }
 
   /** Counts the bytes, and turns damage that ends the read into a loss. */
   async *#readPieces(entry: Entry, from: number): AsyncGenerator<Piece> {
+    await this.#readSlots.acquire();
     try {
       for await (const piece of entry.read(from)) {
         if ("data" in piece) this.#report.bytes += piece.data.byteLength;
@@ -230,6 +269,8 @@ export class Extraction {
       }
     } catch (error) {
       yield { loss: describeDamage(error) };
+    } finally {
+      this.#readSlots.release();
     }
   }
 
@@ -251,9 +292,9 @@ export class Extraction {
   }
 }
 
-function weigh(entry: Entry | Loss): number {
-  const size = "loss" in entry ? 0 : entry.size;
-  return Math.min(Math.floor(size / MIB) + 1, MAX_IN_FLIGHT_MIB);
+/** The limit keeps a sum of sizes exact, which that of huge sparse files would not be. */
+function sizeOf(entry: Entry | Loss): number {
+  return "loss" in entry ? 0 : Math.min(entry.size, MAX_OPEN_BYTES);
 }
 
 /** Returns whether all pieces are intact. */

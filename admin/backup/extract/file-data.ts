@@ -3,7 +3,7 @@ import { readSync, writeSync } from "node:fs";
 import { findNonZero } from "../../../block/volume/writer.ts";
 import { splitRange } from "../../../client/striping.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import type { Entry } from "./entry.ts";
 
 const BLOCK_BYTES = 1 << 20;
@@ -19,7 +19,11 @@ export function writeSparse(file: number, offset: number, data: Uint8Array): voi
     for (let done = 0; done < part.byteLength;)
       done += writeSync(file, part, done, part.byteLength - done, start + done);
     if (!hasBytes(file, start, part))
-      throw new OperationError("IO", "the destination returns other data than was written to it");
+      throw errorWithHint(
+        "IO",
+        "the destination returned other data than was written to it",
+        "Check its disk, or extract to another one.",
+      );
   }
 }
 

@@ -9,8 +9,14 @@ import { DatabaseSync } from "node:sqlite";
 import { readAhead } from "../../../block/transfer/changes.ts";
 import { escapePath, splitPath, unescapePath } from "../../../fs/snapshots/files.ts";
 import { type ByteString, OBJECT_SIZE, ROOT_INO } from "../../../fs/store/schema.ts";
-import { damagedBackup } from "../../repository/tree.ts";
-import { type FileTreeReader, formatKey, parseKey, type SavedInode } from "../files/format.ts";
+import { damagedBackup, type TreeItem } from "../../repository/tree.ts";
+import {
+  type FileTreeReader,
+  formatKey,
+  isDirectoryItem,
+  parseKey,
+  type SavedInode,
+} from "../files/format.ts";
 import { describeDamage, type Entry, type Loss, lostRange, type Piece } from "./entry.ts";
 import { mapName } from "./names.ts";
 
@@ -29,6 +35,7 @@ class VisitQueue {
       PRAGMA journal_mode = OFF;
       CREATE TABLE pending (ino INTEGER, path TEXT, PRIMARY KEY (ino, path)) WITHOUT ROWID;
       CREATE TABLE visited (ino INTEGER PRIMARY KEY);
+      CREATE TABLE children (ino INTEGER PRIMARY KEY);
       BEGIN`);
   }
 
@@ -54,6 +61,15 @@ class VisitQueue {
   isVisited(ino: number): boolean {
     return this.#sql.get`SELECT 1 FROM visited WHERE ino = ${ino}` !== undefined;
   }
+
+  /** Records that an orphaned directory has an entry for the inode. */
+  markChild(ino: number): void {
+    this.#sql.run`INSERT OR IGNORE INTO children VALUES (${ino})`;
+  }
+
+  isChild(ino: number): boolean {
+    return this.#sql.get`SELECT 1 FROM children WHERE ino = ${ino}` !== undefined;
+  }
 }
 
 /** Yields the entries at or below `path`, each directory before its contents. */
@@ -66,16 +82,37 @@ export async function* listFiles(reader: FileTreeReader, directory: ByteString, 
     hasLoss ||= "loss" in entry;
     yield entry;
   }
-  if (!hasLoss || selected.length > 0) return;
-  // The contents of a lost directory have lost only their names.
-  for await (const items of reader.items.scan())
-    for (const { key, flaw } of items) {
-      const { ino } = parseKey(key);
-      if (flaw || !Number.isSafeInteger(ino) || key !== formatKey(ino)) continue;
-      if (queue.isVisited(ino)) continue;
+  if (hasLoss && selected.length === 0) yield* walkOrphans(reader, queue, directory);
+}
+
+/** Yields the contents of lost directories, which have lost only their names. */
+async function* walkOrphans(reader: FileTreeReader, queue: VisitQueue, directory: ByteString) {
+  for await (const { item } of listUnvisited(reader, queue))
+    if (isDirectoryItem(item)) await markChildren(reader, queue, item).catch(describeDamage);
+  // A child is reached through its parent. The second pass finds directories that form a cycle.
+  for (const skipsChildren of [true, false])
+    for await (const { ino } of listUnvisited(reader, queue)) {
+      if (skipsChildren && queue.isChild(ino)) continue;
       queue.push({ ino, path: `/inode-${ino}` });
       yield* walk(reader, queue, ["lost+found", directory], []);
     }
+}
+
+async function* listUnvisited(reader: FileTreeReader, queue: VisitQueue) {
+  for await (const items of reader.items.scan())
+    for (const item of items) {
+      const { ino } = parseKey(item.key);
+      const isInode = !item.flaw && Number.isSafeInteger(ino) && item.key === formatKey(ino);
+      if (isInode && !queue.isVisited(ino)) yield { ino, item };
+    }
+}
+
+/** The walk reports any damage later, when it visits the directory. */
+async function markChildren(reader: FileTreeReader, queue: VisitQueue, item: TreeItem) {
+  const saved = await reader.readInode(item);
+  if (saved === undefined) return;
+  for await (const page of reader.listEntries(saved))
+    for (const { entry } of page) queue.markChild(entry.ino);
 }
 
 async function* walk(
@@ -135,7 +172,12 @@ function toEntry(
   const mapped = names.map(mapName);
   const xattrs = saved.xattrs.map(({ name, value }) => [escapePath(name), btoa(value)]);
   return {
-    ...{ type, mode, uid, gid, target, device },
+    type,
+    mode,
+    uid,
+    gid,
+    target,
+    device,
     path: escapePath(names.join("/")),
     names: [...root, ...mapped],
     isRenamed: root[0] !== "fs" || mapped.some((name, at) => name !== names[at]),

@@ -3,24 +3,31 @@
  * final name, so a lost record only makes the next run compare that file with the backup.
  */
 import type { Stats } from "node:fs";
+import { dirname } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import type { ByteString } from "../../../fs/store/schema.ts";
 import type { Entry } from "./entry.ts";
+import { isPlainName } from "./names.ts";
 
-/** Files are recorded in batches of this many. Any other change is committed at once. */
+/** Files are recorded in batches of this many. A new directory or checkpoint is committed at once. */
 const MAX_UNCOMMITTED_FILES = 256;
+const SQLITE_BUSY = 5;
+/** SQLITE_CORRUPT and SQLITE_NOTADB. */
+const DAMAGE_CODES = [11, 26];
 
 export type Attributes = Pick<Entry, "mode" | "uid" | "gid" | "modifiedMs">;
 
-/** Paths are relative to the destination. */
+/** Paths are relative to the destination. They are checked when read, as the file may be forged. */
 export class Journal {
+  readonly #file: string;
   readonly #database: DatabaseSync;
   readonly #sql: ReturnType<DatabaseSync["createTagStore"]>;
   #uncommittedCount = 0;
 
   /** Locks the file until `close`, or until the process ends. */
   constructor(file: string) {
+    this.#file = file;
     this.#database = new DatabaseSync(file);
     this.#sql = this.#database.createTagStore();
     try {
@@ -36,13 +43,14 @@ export class Journal {
         CREATE TABLE IF NOT EXISTS checkpoints (name TEXT PRIMARY KEY, size INTEGER);
         COMMIT;
         BEGIN`);
+      const { quick_check: result } = this.#sql.get`PRAGMA quick_check(1)` ?? {};
+      if (result !== "ok") throw damagedJournal(file);
     } catch (error) {
       this.#database.close();
-      throw errorWithHint(
-        "BUSY",
-        `cannot open ${file}: ${(error as Error).message}`,
-        "Wait for the other extraction. If there is none, delete this file.",
-      );
+      if (!isDatabaseError(error)) throw error;
+      if (DAMAGE_CODES.includes(error.errcode & 0xff)) throw damagedJournal(file);
+      if ((error.errcode & 0xff) !== SQLITE_BUSY) throw error;
+      throw errorWithHint("BUSY", `${file} is locked`, "Wait for the other extraction to end.");
     }
   }
 
@@ -76,20 +84,28 @@ export class Journal {
 
   findLink(linkId: string): ByteString | undefined {
     const { path } = this.#sql.get`SELECT path FROM links WHERE id = ${linkId}` ?? {};
-    return path as string | undefined;
+    return path === undefined ? undefined : this.#checkPath(`${path}`);
   }
 
-  addDirectory(path: ByteString, { mode, uid, gid, modifiedMs }: Attributes): void {
-    const attributes = JSON.stringify({ mode, uid, gid, modifiedMs });
-    this.#sql.run`INSERT OR REPLACE INTO directories VALUES (${path}, ${attributes})`;
+  /** Records a directory that the extraction creates, perhaps only as the parent of an entry. */
+  addDirectory(path: ByteString): void {
+    this.#sql.run`INSERT OR IGNORE INTO directories VALUES (${path}, NULL)`;
     this.#commit();
   }
 
-  /** Yields the added directories, each after its contents, and then forgets them. */
+  /** Does nothing unless the directory has been added, so that those of the user stay unchanged. */
+  setAttributes(path: ByteString, { mode, uid, gid, modifiedMs }: Attributes): void {
+    const attributes = JSON.stringify({ mode, uid, gid, modifiedMs });
+    this.#sql.run`UPDATE directories SET attributes = ${attributes} WHERE path = ${path}`;
+  }
+
+  /** Yields the directories that have attributes, each after its contents, and then forgets them. */
   *takeDirectories(): Generator<[ByteString, Attributes]> {
-    const rows = this.#sql.iterate`SELECT * FROM directories ORDER BY path DESC`;
-    for (const { path, attributes } of rows) yield [`${path}`, JSON.parse(`${attributes}`)];
-    this.#sql.run`DELETE FROM directories`;
+    const rows = this.#sql.iterate`
+      SELECT * FROM directories WHERE json_valid(attributes) ORDER BY path DESC`;
+    for (const { path, attributes } of rows)
+      yield [this.#checkPath(`${path}`), JSON.parse(`${attributes}`)];
+    this.#sql.run`DELETE FROM directories WHERE attributes IS NOT NULL`;
   }
 
   /** Returns how many bytes of a temporary file are verified and durable. */
@@ -104,11 +120,25 @@ export class Journal {
     this.#commit();
   }
 
+  #checkPath(path: string): ByteString {
+    if (!path.split("/").every(isPlainName)) throw damagedJournal(this.#file);
+    return path;
+  }
+
   #commit(): void {
     // SQLite ends the transaction by itself after an error such as a full disk.
     if (this.#database.isTransaction) this.#database.exec("COMMIT; BEGIN");
     this.#uncommittedCount = 0;
   }
+}
+
+export function isDatabaseError(error: unknown): error is Error & { errcode: number } {
+  return error instanceof Error && "errcode" in error;
+}
+
+function damagedJournal(file: string): Error {
+  const hint = `Delete ${dirname(file)}, and repeat the command. The extracted files are kept.`;
+  return errorWithHint("IO", `${file} is damaged`, hint);
 }
 
 const stampOf = ({ size, mtimeMs }: Stats) => `${size} ${mtimeMs}`;

@@ -1,8 +1,10 @@
 /** `kelp backup extract`: reads backups without a cluster. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import type { FoundBackups, Item } from "../../../admin/backup/extract/extract.ts";
-import { summarizeHistories } from "../../../admin/backup/restore.ts";
+import { NO_INVENTORY, summarizeHistories } from "../../../admin/backup/restore.ts";
 import { remoteIoOf } from "../../../admin/core/remote-io.ts";
+import { DEFAULT_REGION } from "../../../client/s3/protocol/signing.ts";
+import { messageOf } from "../../../cluster/base/error.ts";
 import { formatBytes, formatQuantity, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
@@ -26,7 +28,7 @@ export function registerExtract(backup: Command): void {
 }
 
 function declareExtract(backup: Command) {
-  const verify = new Option("--verify", "read and check all data, without writing it");
+  const verify = new Option("--verify", "read and check the selected backup of each subject");
   return subcommand(backup, "extract", "list, verify or unpack backups without a cluster")
     .argument("[name]", "only s3://BUCKET[/PATH], volume:NAME or fs:NAME[/PATH]")
     .requiredOption("--from <location>", "URL/BUCKET[/PREFIX], or a directory with a copy of it")
@@ -39,7 +41,7 @@ function declareExtract(backup: Command) {
     .option("--privileged", "also restore owners, setuid and setgid bits, and devices")
     .option("--access-key <key>", "remote's access key (default: $AWS_ACCESS_KEY_ID)")
     .option("--secret-key <key>", "its secret, or - (default: $AWS_SECRET_ACCESS_KEY)")
-    .option("--region <name>", "region to sign requests for (default: us-east-1)")
+    .option("--region <name>", `region to sign requests for (default: ${DEFAULT_REGION})`)
     .option("--ca-file <file>", "trust only the CAs in this PEM file")
     .option("--json", "print the result as JSON")
     .addHelpText("after", HELP);
@@ -53,20 +55,25 @@ async function runExtract(target: string | undefined, flags: Flags): Promise<voi
   const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY } = process.env;
   const progress = new DelayedProgress();
   const source = {
-    ...{ target, from: flags.from, atMs: flags.at, region: flags.region },
+    target,
+    from: flags.from,
+    id: flags.id,
+    atMs: flags.at,
+    region: flags.region,
     key: readKey(flags.backupKey),
     accessKey: flags.accessKey ?? AWS_ACCESS_KEY_ID,
     secretKey: flags.secretKey ? readSecret(flags.secretKey) : AWS_SECRET_ACCESS_KEY,
     ca: flags.caFile && readInput(flags.caFile).toString(),
-    onWarning: (warning: string) => progress.printLine(warning),
+    onWarning: (warning: string) => progress.printLine(sanitize(warning)),
   };
   const { withBackups } = await import("../../../admin/backup/extract/source.ts");
+  const { isSelected } = await import("../../../admin/backup/extract/extract.ts");
   await withBackups(source, remoteIoOf({ machine: REAL_MACHINE }), async (found) => {
     if (target !== undefined || flags.to !== undefined || flags.verify)
       return await extract(found, target, flags, progress);
     const { backups, problems } = summarizeHistories(found.histories);
-    const { at = Infinity, id: maxId = Infinity } = flags;
-    const selected = backups.filter(({ id, createdMs }) => id <= maxId && createdMs <= at);
+    if (found.lacksInventory) problems.push(NO_INVENTORY);
+    const selected = backups.filter((backup) => isSelected(backup, source));
     await print(flags, { backups: selected, problems }, (_, options) =>
       formatBackups(selected, options),
     );
@@ -80,12 +87,13 @@ async function extract(
   flags: Flags,
   progress: DelayedProgress,
 ): Promise<void> {
-  const { Destination } = await import("../../../admin/backup/extract/destination.ts");
+  const { Destination, explainDestinationError } = await import(
+    "../../../admin/backup/extract/destination.ts"
+  );
   const { Extraction } = await import("../../../admin/backup/extract/extract.ts");
   const { to, json, verify } = flags;
-  using destination = to === undefined ? undefined : new Destination(to, flags.privileged === true);
-  const action = destination ?? (verify ? "verify" : "list");
-  const [title, verb] = destination ? ["Extracting", "Extracted"] : ["Verifying", "Verified"];
+  const isListing = to === undefined && !verify;
+  const [title, verb] = to ? ["Extracting", "Extracted"] : ["Verifying", "Verified"];
   // Items are printed as they arrive, because there can be millions.
   let separator = "";
   const onItem = async (item: Item) => {
@@ -94,18 +102,33 @@ async function extract(
     progress.clear();
     if (await writeChunk(process.stdout, text)) return;
     // An extraction continues without a reader of its output, but a listing has no other purpose.
-    if (action === "list") process.exit();
+    if (isListing) process.exit();
+  };
+  const run = async () => {
+    using destination =
+      to === undefined ? undefined : new Destination(to, flags.privileged === true);
+    return await new Extraction(found, {
+      action: destination ?? (verify ? "verify" : "list"),
+      target,
+      id: flags.id,
+      atMs: flags.at,
+      includesVersions: flags.versions,
+      onItem,
+      onProgress: ({ files, bytes }) =>
+        progress.showAmount(title, () => `${formatQuantity(files, "file")}, ${formatBytes(bytes)}`),
+    }).run();
   };
   if (json) await writeChunk(process.stdout, '{"items":[');
-  const report = await new Extraction(found, {
-    ...{ action, target, id: flags.id, atMs: flags.at, includesVersions: flags.versions, onItem },
-    onProgress: ({ files, bytes }) =>
-      progress.showAmount(title, () => `${formatQuantity(files, "file")}, ${formatBytes(bytes)}`),
-  })
-    .run()
-    .finally(() => progress.clear());
+  const report = await run()
+    .finally(() => progress.clear())
+    .catch(async (cause: unknown) => {
+      const error = to === undefined ? cause : explainDestinationError(cause);
+      if (json)
+        await writeChunk(process.stdout, `],"error":${JSON.stringify(messageOf(error))}}\n`);
+      throw error;
+    });
   if (json) await writeChunk(process.stdout, `],${JSON.stringify(report).slice(1)}\n`);
-  else if (action !== "list") {
+  else if (!isListing) {
     const { backups, files, existing, skipped, bytes } = report;
     await writeOut(process.stdout, [
       ...(backups.length > 0 ? formatBackups(backups, terminalOptions()) : []),

@@ -2,7 +2,7 @@
 import { type KeptBackup, STATE } from "../../../admin/repository/series.ts";
 import { seriesToTarget } from "../../../admin/view/protection.ts";
 import { formatBytes, formatTime, sanitize } from "../../../cluster/base/format.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { readInput, readSecret } from "../../args/map-file.ts";
 import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
 
@@ -31,6 +31,9 @@ export function formatBackups(backups: readonly NamedBackup[], options: TableOpt
 }
 
 export function readKey(file: string): string {
+  // The error for a missing file would print the key.
+  if (/kelp-backup-[\da-f]{64}/i.test(file))
+    throw usageError("--backup-key takes a file with the key, or - to read it from standard input");
   return file === "-" ? readSecret(file, "Backup key") : readInput(file).toString();
 }
 

@@ -1,8 +1,10 @@
 import * as fs from "node:fs";
 import { join } from "node:path";
-import { expect, test } from "vitest";
+import { DatabaseSync } from "node:sqlite";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { CHECKPOINT_BYTES, Destination } from "../../../../admin/backup/extract/destination.ts";
 import type { Entry, Piece } from "../../../../admin/backup/extract/entry.ts";
+import { MIN_SYNCFS_FILES } from "../../../../admin/backup/extract/file-sync.ts";
 import { temporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { describeDirectory } from "./fixture.ts";
 
@@ -52,6 +54,70 @@ test.for([".kelp-extract", ".kelp-extract/journal"])("refuses a link at %s", asy
   fs.symlinkSync(name.includes("/") ? join(outside, "new") : outside, join(root, name));
   await expect(add(root)).rejects.toMatchObject({ code: "EXISTS" });
   expect(fs.readdirSync(outside)).toEqual([]);
+});
+
+// In Latin-1, the character U+012E is cut to a dot.
+test.for(["..", "\u012e\u012e"])("refuses a journal with a path through %s", async (up) => {
+  const parent = temporaryDirectory();
+  const [root, victim] = [join(parent, "out"), join(parent, "victim")];
+  fs.mkdirSync(victim, 0o700);
+  fs.writeFileSync(join(victim, "secret"), "mine");
+  await add(root);
+  {
+    using journal = new DatabaseSync(join(root, ".kelp-extract/journal"));
+    const { size, mtimeMs } = fs.statSync(join(victim, "secret"));
+    journal.exec(`
+      INSERT INTO directories VALUES ('${up}/victim', '{"mode":511,"modifiedMs":0}');
+      INSERT INTO links VALUES ('id', '${up}/victim/secret');
+      INSERT INTO files VALUES ('${up}/victim/secret', '${size} ${mtimeMs}')`);
+  }
+  for (const entries of [[], [file("a", "data", { linkId: "id" })]])
+    await expect(add(root, ...entries)).rejects.toMatchObject({ code: "IO" });
+  expect([fs.statSync(victim).mode, describeDirectory(root)]).toEqual([0o40700, {}]);
+});
+
+test.for([0, 4_096])("refuses a journal that is damaged from offset %d", async (offset) => {
+  const root = temporaryDirectory();
+  await add(root, file("a"));
+  const journal = join(root, ".kelp-extract/journal");
+  fs.writeFileSync(journal, fs.readFileSync(journal).fill(0xa5, offset));
+  await expect(add(root, file("a"))).rejects.toMatchObject({ code: "IO" });
+  fs.rmSync(join(root, ".kelp-extract"), { recursive: true });
+  expect(await add(root, file("a"))).toEqual([{ outcome: "existing" }]);
+});
+
+test("leaves the attributes of a directory of the user", async () => {
+  const root = temporaryDirectory();
+  fs.mkdirSync(join(root, "fs/mine"), { recursive: true, mode: 0o700 });
+  await add(root, file("fs/mine", "", { type: "directory", mode: 0o777 }));
+  expect(fs.statSync(join(root, "fs/mine")).mode).toBe(0o40700);
+});
+
+test.for([0, 1])(
+  "syncs many files at once before naming them (sync exits with %d)",
+  async (code, { skip }) => {
+    const [root, tools] = [temporaryDirectory(), temporaryDirectory()];
+    skip(fs.statfsSync(root).type !== 0xef53, "needs a temporary directory on ext4");
+    const script = `#!/bin/sh\necho synced $(ls "$2/..") >>${tools}/log\nexit ${code}\n`;
+    fs.writeFileSync(join(tools, "sync"), script, { mode: 0o755 });
+    const { PATH } = process.env;
+    vi.stubEnv("PATH", `${tools}:${PATH}`);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const files = Array.from({ length: 2 * MIN_SYNCFS_FILES }, (_, index) => file(`${index}`));
+    await add(root, ...files);
+    expect(read(tools, "log")).toBe("synced\n");
+    expect(Object.keys(describeDirectory(root))).toHaveLength(files.length);
+  },
+);
+
+// exFAT through FUSE responds like this to a symbolic link.
+test("continues after a call that the file system does not implement", async () => {
+  const error = Object.assign(new Error("ENOSYS"), { code: "ENOSYS", syscall: "symlink" });
+  const read = () => {
+    throw error;
+  };
+  const placements = await add(temporaryDirectory(), file("a", "data", { read }), file("b"));
+  expect(placements).toMatchObject([{ outcome: "failed" }, { outcome: "written" }]);
 });
 
 test("refuses a second extraction into the same directory", async () => {

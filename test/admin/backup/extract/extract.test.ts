@@ -1,16 +1,49 @@
 import * as fs from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { formatKey } from "../../../../admin/backup/files/format.ts";
 import { DirectoryStore } from "../../../../admin/repository/directory-store.ts";
+import { backupInventory, type Repository } from "../../../../admin/repository/repository.ts";
+import { encode } from "../../../../cluster/wire/codec.ts";
+import { runInProcess } from "../../../cli/kelp-command.ts";
+import { ROOT } from "../../../fs/core/fixture.ts";
+import { logIn } from "../../../gateway/swift/swift-caller.ts";
 import { temporaryDirectory } from "../../../harness/temporary-directory.ts";
-import { startSite } from "../buckets/site-fixture.ts";
-import { startFiles } from "../files/fixture.ts";
+import { startSite as startBareSite } from "../buckets/site-fixture.ts";
+import { at, startFiles as startBareFiles } from "../files/fixture.ts";
 import { describeDirectory, extract } from "./fixture.ts";
 
 const BUCKET = { target: "s3://bucket" };
 const FILES = { target: "fs:home" };
+const KEY = `kelp-backup-${"0".repeat(64)}`;
 const read = (...path: string[]) => fs.readFileSync(join(...path), "utf8");
+
+const addInventory = (repository: Repository) =>
+  repository.write(repository.inventoryPath, encode(backupInventory, new Map()));
+
+async function startSite() {
+  const site = await startBareSite();
+  await addInventory(site.series.repository);
+  return site;
+}
+
+async function startFiles(count?: number) {
+  const started = await startBareFiles(count);
+  await addInventory(started.fixture.series.repository);
+  return started;
+}
+
+/** Copies the remote to a directory, and returns a function that runs the command on the copy. */
+function copyRemote({ remote }: Awaited<ReturnType<typeof startSite>>) {
+  const copy = temporaryDirectory();
+  for (const [name, { data }] of remote.objects) {
+    fs.mkdirSync(dirname(join(copy, name)), { recursive: true });
+    fs.writeFileSync(join(copy, name), data);
+  }
+  fs.writeFileSync(join(copy, "key"), KEY);
+  const command = ["backup", "extract", "--from", copy, "--backup-key", join(copy, "key")];
+  return { copy, run: (...args: string[]) => runInProcess([...command, ...args]) };
+}
 
 async function backUpObjects(objects: Record<string, string>) {
   const site = await startSite();
@@ -164,11 +197,102 @@ test("puts the files of a lost directory into lost+found", async () => {
   expect(read(root, "fs/home/small")).toBe("\0\x01");
 });
 
+test("reaches an orphan through its orphaned parent, even if that is newer", async () => {
+  const { fixture, files, dir } = await startFiles();
+  const create = async (name: string, type: "file" | "directory", parent: number) =>
+    (await files.create(ROOT, at(name, parent), { type, attributes: {} })).value;
+  const older = await create("older", "directory", dir);
+  await create("file", "file", older);
+  const newer = await create("newer", "directory", dir);
+  await files.rename(ROOT, at("older", dir), at("older", newer));
+  await fixture.backUp(files, (item) =>
+    item.key === formatKey(dir) ? { ...item, read: async () => undefined } : item,
+  );
+  const root = temporaryDirectory();
+  expect((await extract(fixture.series.repository, root, FILES)).failed).toEqual(["fs:home/dir"]);
+  expect(Object.keys(describeDirectory(root, "lost+found/home/")).sort()).toEqual([
+    `lost+found/home/inode-${newer}/older/file`,
+    `lost+found/home/inode-${dir - 1}`,
+  ]);
+});
+
+test("sets the attributes of a directory that an earlier run created as a parent", async () => {
+  const { fixture, files } = await startFiles();
+  await fixture.backUp(files);
+  const root = temporaryDirectory();
+  for (const target of ["fs:home/dir/hole", "fs:home"])
+    await extract(fixture.series.repository, root, { target });
+  expect(fs.statSync(join(root, "fs/home/dir")).mode).toBe(0o40750);
+});
+
+test("reports a Swift large object, and does not give its name to its manifest", async () => {
+  const site = await startSite();
+  const swift = await logIn(site.fixture.gateway, "alice");
+  await swift.put("/bucket/a", "segment");
+  await swift.put("/bucket/dynamic", "", { "x-object-manifest": "bucket/a" });
+  await swift.put("/bucket/static?multipart-manifest=put", '[{"path":"/bucket/a"}]');
+  await site.backUp();
+  const root = temporaryDirectory();
+  const { items, ...report } = await extract(site.series.repository, root, BUCKET);
+  expect(report).toMatchObject({ files: 1, skipped: 2, problems: 0 });
+  const manifest = items.find(({ name }) => name === "s3://bucket/static")?.file ?? "";
+  expect(JSON.parse(read(root, manifest))).toMatchObject([{ name: "/bucket/a" }]);
+  for (const name of ["static", "dynamic"])
+    expect(fs.existsSync(join(root, "buckets/bucket", name))).toBe(false);
+});
+
+test("fails without the inventory, because an older backup could pass as the newest", async () => {
+  const site = await backUpObjects({ a: "data" });
+  const { copy, run } = copyRemote(site);
+  const exitCodes = async () => [(await run()).exitCode, (await run("s3://bucket")).exitCode];
+  expect(await exitCodes()).toEqual([0, 0]);
+  fs.rmSync(join(copy, site.repository.inventoryPath));
+  expect(await exitCodes()).toEqual([1, 1]);
+});
+
+test("reports a volume that has disappeared from the remote as failed, by its target", async () => {
+  const { repository } = await backUpObjects({ a: "data" });
+  await repository.write(repository.inventoryPath, encode(backupInventory, new Map([["db", 1]])));
+  const report = await extract(repository, temporaryDirectory(), {});
+  expect(report).toMatchObject({ failed: ["volume:db"], skipped: 0, files: 1 });
+});
+
+test("fails for a time before the first backup", async () => {
+  const { repository } = await backUpObjects({ a: "data" });
+  const extracting = extract(repository, temporaryDirectory(), { atMs: 0 });
+  await expect(extracting).rejects.toMatchObject({ code: "NOT_FOUND" });
+});
+
+test("continues after a file of the copy that it may not read", async () => {
+  const site = await backUpObjects({ large: "x".repeat(3 << 20), small: "data" });
+  const { copy, run } = copyRemote(site);
+  const name = join(copy, site.repository.inventoryPath);
+  fs.rmSync(name);
+  // Root ignores modes, except in /proc/sys.
+  if (process.getuid?.() === 0) fs.symlinkSync("/proc/sys/vm/drop_caches", name);
+  else fs.writeFileSync(name, "", { mode: 0 });
+  const { out, err, exitCode } = await run("--to", temporaryDirectory(), "--json");
+  expect([exitCode, JSON.parse(out).files]).toEqual([1, 2]);
+  expect(err).toContain("EACCES");
+});
+
+test("prints valid JSON after an error that ends the run", async () => {
+  const { copy, run } = copyRemote(await backUpObjects({ a: "data" }));
+  const { out, exitCode } = await run("--to", join(copy, "key/out"), "--json");
+  expect([exitCode, JSON.parse(out)]).toEqual([1, { items: [], error: expect.any(String) }]);
+});
+
+test("does not print a key that is given in place of its file", async () => {
+  const args = ["backup", "extract", "--from", ".", "--backup-key", KEY];
+  const { err, exitCode } = await runInProcess(args);
+  expect([exitCode, err.includes(KEY)]).toEqual([2, false]);
+});
+
 test("a directory store reads nothing outside its directory, and refuses writes", async () => {
   const root = temporaryDirectory();
   fs.mkdirSync(join(root, "copy"));
   for (const name of ["outside", "copy/inside"]) fs.writeFileSync(join(root, name), "data");
-  const store = new DirectoryStore(join(root, "copy"));
+  const store = new DirectoryStore(join(root, "copy"), expect.unreachable);
   const results = await Promise.all(
     ["inside", "../outside", "", "a\0"].map((name) => store.get(name)),
   );

@@ -22,7 +22,7 @@ export async function extract(
   using destination = isRead ? undefined : new Destination(to, options.isPrivileged ?? false);
   const action = destination ?? (to as "list" | "verify");
   const onItem = async (item: Item) => void items.push(item);
-  const found = await findBackups(repository, options.target);
+  const found = await findBackups(repository, options);
   const report = await new Extraction(found, { ...options, action, onItem }).run();
   const failed = items.filter(({ outcome }) => outcome === "failed").map(({ name }) => name);
   return { ...report, items, failed: [...new Set(failed)].sort() };
