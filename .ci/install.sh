@@ -146,3 +146,10 @@ install_explored_programs() {
   "$KELP_EXPLORE_TOOLS/bin/pip" install --quiet boto3==1.45.16 pytest==9.2.0
   go build -C test/interop/explore -o "$KELP_EXPLORE_TOOLS/bin/" ./append ./checkpoint
 }
+
+# The Python package that test/campaigns/upgrade/read_backup.py needs.
+install_backup_reader() {
+  export KELP_READER_VENV=$SCRATCH/reader
+  python3 -m venv "$KELP_READER_VENV"
+  "$KELP_READER_VENV/bin/pip" install --quiet cryptography==51.0.1
+}

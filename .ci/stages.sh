@@ -194,6 +194,11 @@ stage_explore() {
   run_tests "$@"
 }
 
+stage_readers() {
+  install_backup_reader
+  run_tests "$@"
+}
+
 stage_benchmarks() {
   install_debian_packages system zookeeper tools swift s3-clients nbd-clients disk-model
   if [[ $* == *bench/hosts* ]]; then install_minio; fi

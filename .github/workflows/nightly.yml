@@ -13,7 +13,7 @@ jobs:
       fail-fast: false
       matrix:
         stage: [applications, benchmarks, browser, chaos, cloud, damage, drills, explore, failover, fuzz, interop,
-          java, locks, long, mutants, packages, power, soak, story, upgrade, vm, workflows, zookeeper]
+          java, locks, long, mutants, packages, power, readers, soak, story, upgrade, vm, workflows, zookeeper]
     uses: ./.github/workflows/run.yml
     with:
       arguments: ${{ matrix.stage }}

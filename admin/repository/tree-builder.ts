@@ -22,6 +22,11 @@ export function hashKey(key: ByteString): number {
   return crc32c(Buffer.from(key, "latin1"));
 }
 
+/** Whether a node ends after this key, provided that it has MIN_NODE_ITEMS by then. */
+export function endsNode(key: ByteString): boolean {
+  return hashKey(key) % MEAN_NODE_ITEMS === 0;
+}
+
 export interface BuilderOptions {
   readonly heap: ChunkHeap;
   /** Returns a readable node of the base that has this digest. */
@@ -90,7 +95,7 @@ export class TreeBuilder {
     node.items.push(item);
     const count = node.items.length;
     node.bytes += key.length + value.byteLength;
-    const isEnd = count >= MIN_NODE_ITEMS && hashKey(key) % MEAN_NODE_ITEMS === 0;
+    const isEnd = count >= MIN_NODE_ITEMS && endsNode(key);
     const isFull = count === MAX_NODE_ITEMS || node.bytes >= MAX_NODE_BYTES;
     if (isEnd || isFull) await this.#closeNode(level);
   }

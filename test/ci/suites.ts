@@ -106,6 +106,7 @@ const FILE_STAGES: readonly (readonly [RegExp, Stage])[] = [
   [/\/java\/kafka\./, { name: "kafka", run: "by name", setupSeconds: 90 }],
   [/\/java\/.*\.interop\./, { name: "java", run: "release", workers: 1, setupSeconds: 180 }],
   [/\/explore\.interop\./, { name: "explore", run: "release", setupSeconds: 180 }],
+  [/\/previous-backup\.interop\./, { name: "readers", run: "release", setupSeconds: 30 }],
   [/\.interop\./, { name: "interop", run: "release", workers: 2, setupSeconds: 90 }],
 ];
 

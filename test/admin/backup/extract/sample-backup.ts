@@ -12,6 +12,8 @@ import * as fs from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { paginateListObjectsV2, S3 } from "@aws-sdk/client-s3";
+import { formatKey } from "../../../../admin/backup/files/format.ts";
+import { endsNode, MIN_NODE_ITEMS } from "../../../../admin/repository/tree-builder.ts";
 import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
 import { NbdClient } from "../../../block/nbd/nbd-client.ts";
 import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
@@ -129,10 +131,24 @@ async function createData(data: SampleData, kelp: Kelp): Promise<void> {
   for (const offset of [MIB + 10, 40 * MIB]) await data.writeFile("sparse", offset, 20 * KIB);
   await data.truncate("sparse", 64 * MIB);
   for (let index = 0; index < 40; index++) await data.writeFile(`many/${index}`, 0, index * 100);
+  await splitTree(data);
   await data.link("docs/small", "hard-link");
   await data.link("docs/deep/large", "many/large-link");
   await data.symlink("docs/small", "symlink");
   await data.symlink("/etc/passwd", "docs/absolute");
+}
+
+/** Adds files until a part of one has a key that ends a leaf, so that the tree has two levels. */
+async function splitTree(data: SampleData): Promise<void> {
+  for (let count = 0; ; count++) {
+    const path = `many/filler-${count}`;
+    await data.writeFile(path, 0, 0);
+    const key = formatKey(await data.readInodeNumber(path));
+    const index = [0, 1, 2, 3, 4, 5, 6, 7].find((each) => endsNode(`${key}/${formatKey(each)}`));
+    if (count < MIN_NODE_ITEMS || index === undefined) continue;
+    for (const each of [index, index + 1]) await data.writeFile(path, each * MIB, 100);
+    return;
+  }
 }
 
 async function changeData(data: SampleData): Promise<void> {
@@ -269,6 +285,10 @@ class SampleData {
     const handle = await this.#lookUp(dirname(path));
     await this.#nfs.call("symlink", { handle, name: basename(path), changes: {}, target });
     fs.symlinkSync(target, this.#locate(`fs/home/${path}`));
+  }
+
+  async readInodeNumber(path: string): Promise<number> {
+    return (await this.#nfs.getAttributes(await this.#lookUp(path))).ino;
   }
 
   async #lookUp(path: string) {
