@@ -7,8 +7,8 @@ export const TEST_SERVER_MUTANTS: readonly Mutant[] = [
     name: "test-servers/gateway-precedes-buckets",
     invariant: "G47: a gateway listens only after the initial buckets exist.",
     file: "agent/local/local-cluster.ts",
-    find: "await this.#createBuckets(key, abort);",
-    replace: "void Promise.all(startups).then(() => this.#createBuckets(key, abort));",
+    find: "await this.#createBuckets(key, isNew, abort);",
+    replace: "void Promise.all(startups).then(() => this.#createBuckets(key, isNew, abort));",
     killedBy: { test: "test/agent/local/readiness.process.test.ts", title: "the single server" },
   },
   {
