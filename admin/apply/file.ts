@@ -1,6 +1,6 @@
 /** Reads and validates the file of `kelp apply`, and the secrets that it refers to. */
 import { createHmac } from "node:crypto";
-import { closeSync, openSync } from "node:fs";
+import { closeSync, openSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import {
   type Document,
@@ -48,14 +48,21 @@ export interface DeclarationFile {
   lineOf(path: FieldPath): number;
 }
 
-/** `path` may be "-" for standard input. Throws INVALID with the mistakes and their lines. */
-export function loadDeclaration(path: string, env: Environment): DeclarationFile {
+/**
+ * `path` may be "-" for standard input. Throws INVALID with the mistakes and their lines. Reading a
+ * pipe or a terminal can block the whole process indefinitely, so servers pass `regularFilesOnly`.
+ */
+export function loadDeclaration(
+  path: string,
+  env: Environment,
+  { regularFilesOnly = false } = {},
+): DeclarationFile {
   const isStdin = path === "-";
-  const source = readText(isStdin ? 0 : path, MAX_APPLY_FILE_BYTES);
+  const source = readText(isStdin ? 0 : path, MAX_APPLY_FILE_BYTES, regularFilesOnly);
   const readSecret = ({ file, env: name = "" }: SecretReference) => {
     if (file === undefined) return requireSecret(Object.hasOwn(env, name) ? env[name] : "", name);
     const secretPath = resolve(dirname(path), file);
-    return requireSecret(readText(secretPath, MAX_SECRET_BYTES), secretPath);
+    return requireSecret(readText(secretPath, MAX_SECRET_BYTES, regularFilesOnly), secretPath);
   };
   return parseDeclaration(isStdin ? "stdin" : path, source, readSecret);
 }
@@ -65,12 +72,14 @@ function requireSecret(text: string | undefined, origin: string): string {
   throw usageError(`${origin} is empty or not set`);
 }
 
-function readText(file: string | 0, maxBytes: number): string {
+function readText(file: string | 0, maxBytes: number, regularFilesOnly: boolean): string {
   const name = file === 0 ? "standard input" : file;
   if (name.includes("\0")) throw usageError("a path must not contain a null character");
   let content: Buffer;
   let descriptor: number | undefined;
   try {
+    if (regularFilesOnly && (file === 0 || !statSync(file).isFile()))
+      throw usageError(`cannot read ${name} at startup; use a regular file`);
     descriptor = file === 0 ? STANDARD_INPUT : openSync(file, "r");
     content = readToEnd(descriptor, maxBytes);
   } catch (error) {

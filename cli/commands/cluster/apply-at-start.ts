@@ -84,7 +84,7 @@ async function isFirstStart(client: ZooKeeperClient): Promise<boolean> {
 
 async function applyToNew(context: CommandContext, options: StartOptions): Promise<void> {
   const { clock, session, caller } = context;
-  const file = loadDeclaration(options.path, process.env);
+  const file = loadDeclaration(options.path, process.env, { regularFilesOnly: true });
   const wait = { ...FIRST_START_WAIT, progress: caller.progress };
   const readStatus = async () => (await context.request({ type: "queryStatus" }, "status")).status;
   const whyNoMap = async () =>
@@ -101,7 +101,7 @@ async function applyToNew(context: CommandContext, options: StartOptions): Promi
 }
 
 async function applyToExisting({ session, caller }: OperationContext, options: StartOptions) {
-  const file = loadDeclaration(options.path, process.env);
+  const file = loadDeclaration(options.path, process.env, { regularFilesOnly: true });
   const abort = new AbortController();
   const context = new OperationContext(session, { ...caller, signal: abort.signal });
   const work = withStartupLock(context, async () => {

@@ -1,7 +1,8 @@
+import { execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
 import {
   digestDeclaration,
   loadDeclaration,
@@ -126,4 +127,23 @@ test.each(["how-to", "reference"])("the examples in docs/%s/apply.md are valid",
   writeFileSync(join(directory, "chat-url"), "a");
   const env = { APP_SECRET: "a", VAULT_ACCESS_KEY: "a", VAULT_SECRET_KEY: "a" };
   expect(load(text.replace("secrets/", ""), env).declaration).not.toEqual({});
+});
+
+test("a server refuses a pipe as the file or as a secret, but follows links", () => {
+  const pathOf = (name: string) => join(directory, name);
+  const loadAtStart = (name: string) =>
+    loadDeclaration(pathOf(name), {}, { regularFilesOnly: true });
+  execFileSync("mkfifo", [pathOf("pipe")]);
+  writeFileSync(pathOf("piped.yaml"), withSecret("{ file: pipe }"));
+  // With a writer, a missing check fails the test instead of blocking it.
+  const writer = spawn("sh", ["-c", 'while :; do echo "{}" > pipe; done'], { cwd: directory });
+  onTestFinished(() => void writer.kill());
+  for (const name of ["pipe", "piped.yaml"])
+    expect(() => loadAtStart(name)).toThrow(expect.objectContaining({ code: "INVALID" }));
+
+  writeFileSync(pathOf("target"), SECRET);
+  symlinkSync("target", pathOf("link"));
+  writeFileSync(pathOf("linked.yaml"), withSecret("{ file: link }"));
+  const [alert] = Object.values(loadAtStart("linked.yaml").declaration.alerts ?? {});
+  expect(alert?.url?.reveal()).toBe(SECRET);
 });
