@@ -132,7 +132,7 @@ export interface LocalClusterOptions {
   readonly supervisor: Pick<Supervisor, "run" | "waitForStartup">;
   readonly presets?: Presets;
   /** Applies the file of `kelp up --apply`. The servers start only after it has resolved. */
-  readonly applyFile?: (() => Promise<void>) | undefined;
+  readonly applyFile?: ((waitForOsds: () => Promise<unknown>) => Promise<void>) | undefined;
   readonly notify: (text: string) => void;
   readonly agent: Pick<LocalAgent, "register">;
 }
@@ -188,11 +188,10 @@ export class LocalCluster {
     // Wait for the OSDs before buckets or pools are created. New pools get only the redundancy that
     // the running OSDs allow.
     const isNew = (await readRecordedPools(access.client)) === undefined;
-    if (isNew || applyFile || presets?.buckets.length) {
-      const osdStartups = startups.filter((_, index) => daemons[index]?.layer === LAYER.osd);
-      await Promise.all(osdStartups);
-    }
-    await (applyFile ? applyFile() : recordStartWithoutFile(access.client));
+    const waitForOsds = () =>
+      Promise.all(startups.filter((_, index) => daemons[index]?.layer === LAYER.osd));
+    if (isNew || presets?.buckets.length) await waitForOsds();
+    await (applyFile ? applyFile(waitForOsds) : recordStartWithoutFile(access.client));
     await this.#createBuckets(key, isNew, abort);
     for (const daemon of deferred) if (daemon.layer === LAYER.server) supervisor.run(daemon);
     agent.register(access.client);

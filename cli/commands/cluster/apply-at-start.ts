@@ -49,15 +49,20 @@ interface StartOptions {
   readonly path: string;
   readonly allowsLessProtection: boolean | undefined;
   readonly notify: (text: string) => void;
+  /** Called before the file can create pools. The wait counts towards `MAX_DELAY_MS`. */
+  readonly waitForOsds?: (() => Promise<unknown>) | undefined;
 }
 
 /** Throws only if the cluster is new or cannot be reached. */
 export function applyAtStart(
   flags: ControllerFlags & { readonly allowLessProtection?: boolean | undefined },
   path: string,
-  notify = (text: string): void => void process.stderr.write(`kelp: ${text}\n`),
+  {
+    notify = (text) => void process.stderr.write(`kelp: ${text}\n`),
+    waitForOsds,
+  }: Partial<Pick<StartOptions, "notify" | "waitForOsds">> = {},
 ): Promise<void> {
-  const options = { path, allowsLessProtection: flags.allowLessProtection, notify };
+  const options = { path, allowsLessProtection: flags.allowLessProtection, notify, waitForOsds };
   return withCluster(flags, async (cluster) => {
     const { client } = cluster;
     if (await isFirstStart(client))
@@ -122,8 +127,10 @@ async function isApplied({ session }: OperationContext, file: DeclarationFile): 
 async function applyAndRecord(
   context: OperationContext,
   file: DeclarationFile,
-  { allowsLessProtection, notify }: StartOptions,
+  { allowsLessProtection, notify, waitForOsds }: StartOptions,
 ): Promise<void> {
+  await waitForOsds?.();
+  context.caller.signal?.throwIfAborted();
   const { client, keyring } = context.session;
   const { skipped } = await applyDeclaration(context, file, {
     allowsLessProtection,

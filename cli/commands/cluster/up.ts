@@ -235,9 +235,9 @@ async function run(
 
 function createFileApplier(dir: string, { apply: path, allowLessProtection }: Flags) {
   if (path === undefined) return undefined;
-  return async (): Promise<void> => {
+  return async (waitForOsds: () => Promise<unknown>): Promise<void> => {
     const { applyAtStart } = await import("./apply-at-start.ts");
-    await applyAtStart({ dir, allowLessProtection }, path, notify);
+    await applyAtStart({ dir, allowLessProtection }, path, { notify, waitForOsds });
   };
 }
 

@@ -114,3 +114,17 @@ test("a server that has started without its refused file counts as existing", OP
   await whileUp(up(undefined), async () => expect(await isProblemShown()).toBe(false));
   await whileUp(up(refused), async () => expect(await isProblemShown()).toBe(true));
 });
+
+test("an existing server gives up on its file while an OSD does not start", OPTIONS, async () => {
+  const changeFlag = (verb: string) =>
+    runInProcess(["cluster", "flag", verb, "noup", "--dir", dir()]);
+  await whileUp(up(declare(["kept"])), () => changeFlag("set"));
+  const daemon = up(declare(["added", "kept"]));
+  await daemon.until("it warns", () => daemon.outputTail.includes("warning"), {
+    timeoutMs: POLLING.timeout,
+  });
+  await changeFlag("unset");
+  await whileUp(daemon, async () => {
+    expect([await listBuckets(), await isProblemShown()]).toEqual([["kept"], true]);
+  });
+});
