@@ -117,6 +117,11 @@ async function up(flags: Flags, version: string): Promise<void> {
   // A detached process needs to inherit the variables.
   const presets = takePresets(flags.detach ? { ...process.env } : process.env, flags.single);
   if (flags.fresh && readLayout(directory) !== undefined) {
+    // The new cluster would refuse to start with an invalid file, so keep the old one.
+    if (flags.apply !== undefined) {
+      const { loadDeclaration } = await import("../../../admin/apply/file.ts");
+      loadDeclaration(flags.apply, process.env, { regularFilesOnly: true });
+    }
     requireConfirmation(flags, `--fresh deletes the cluster in ${directory} with all its data`);
   }
   const args = process.argv.slice(2).filter((arg) => arg !== "--detach");

@@ -90,6 +90,7 @@ test(
     const file = declare(["kept", "removed"]);
     await whileUp(up(file), () => connect().deleteBucket({ Bucket: "removed" }));
     await whileUp(up("buckets: ["), async () => expect(await isProblemShown()).toBe(true));
+    await expectFailure(up("buckets: [", "--fresh", "--yes"));
     await whileUp(up(`${file} # A comment is no change.`), async () => {
       expect([await listBuckets(), await isProblemShown()]).toEqual([["kept"], false]);
     });
