@@ -69,6 +69,7 @@ export async function* listChanges(
 export async function* readAhead<T, R>(
   items: AsyncIterable<T> | Iterable<T>,
   read: (item: T) => Promise<R>,
+  maxInFlight = MAX_IN_FLIGHT,
 ): AsyncGenerator<R> {
   const running: Promise<R>[] = [];
   try {
@@ -76,7 +77,7 @@ export async function* readAhead<T, R>(
       const result = read(item);
       result.catch(() => {}); // Rethrown when the result is awaited below.
       running.push(result);
-      if (running.length === MAX_IN_FLIGHT) yield await (running.shift() as Promise<R>);
+      if (running.length === maxInFlight) yield await (running.shift() as Promise<R>);
     }
     for (const result of running) yield await result;
   } finally {

@@ -34,7 +34,7 @@ const MAX_OPEN_FILES = 256;
 /** Maximum files whose data is being read from the backup. */
 const MAX_READING_FILES = 32;
 /** No further file starts while the sizes of those in progress add up to this. */
-const MAX_OPEN_BYTES = 32 << 20;
+const MAX_OPEN_BYTES = 24 << 20;
 
 export interface Selection {
   /** s3://BUCKET[/PATH], volume:NAME or fs:NAME[/PATH]. Undefined selects all subjects. */

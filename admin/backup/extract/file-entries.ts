@@ -21,6 +21,8 @@ import { describeDamage, type Entry, type Loss, lostRange, type Piece } from "./
 import { mapName } from "./names.ts";
 
 const MAX_PATH_BYTES = 4_096;
+/** A read takes several MiB while it is decoded, and the cache of packs already takes 48. */
+const MAX_READS_PER_FILE = 4;
 
 /** `path` is empty for the root, and otherwise starts with a slash. */
 type Visit = { readonly ino: number; readonly path: ByteString };
@@ -190,13 +192,17 @@ function toEntry(
 }
 
 async function* readExtents(reader: FileTreeReader, saved: SavedInode, from: number) {
-  const pieces = readAhead(reader.listExtents(saved), async (part): Promise<Piece[]> => {
-    if (part === undefined) return [{ loss: "some of its extents are missing or damaged" }];
-    const offset = part.index * OBJECT_SIZE;
-    if (offset < from) return [];
-    const data = await part.read();
-    return [data === undefined ? lostRange(offset, part.length) : { offset, data }];
-  });
+  const pieces = readAhead(
+    reader.listExtents(saved),
+    async (part): Promise<Piece[]> => {
+      if (part === undefined) return [{ loss: "some of its extents are missing or damaged" }];
+      const offset = part.index * OBJECT_SIZE;
+      if (offset < from) return [];
+      const data = await part.read();
+      return [data === undefined ? lostRange(offset, part.length) : { offset, data }];
+    },
+    MAX_READS_PER_FILE,
+  );
   for await (const each of pieces) yield* each;
   if (saved.inode.hasLostExtents) yield { loss: "the cluster had lost some of its extents" };
 }

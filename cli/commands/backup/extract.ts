@@ -7,6 +7,7 @@ import { DEFAULT_REGION } from "../../../client/s3/protocol/signing.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { formatBytes, formatQuantity, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
+import { minimizeGarbage } from "../../../cluster/runtime/gc-tuning.ts";
 import { REAL_MACHINE } from "../../../cluster/runtime/real-machine.ts";
 import { readInput, readSecret } from "../../args/map-file.ts";
 import { parseCount, parseTime } from "../../args/parsers.ts";
@@ -52,6 +53,7 @@ async function runExtract(target: string | undefined, flags: Flags): Promise<voi
     throw usageError("only one of --backup-key and --secret-key can read standard input");
   if (flags.to === "") throw usageError("--to needs a directory");
   if (flags.privileged && process.getuid?.() !== 0) throw usageError("--privileged needs root");
+  minimizeGarbage();
   const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY } = process.env;
   const progress = new DelayedProgress();
   const source = {
