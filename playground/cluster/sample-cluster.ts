@@ -178,13 +178,21 @@ export class SampleCluster {
     return pool;
   }
 
-  /** Reads all objects, and returns their number and how many of them are not correct. */
+  /**
+   * Reads all objects, and returns their number and how many of them are not correct. A read uses
+   * only some replicas and fragments, so a deep scrub then checks all of them.
+   */
   async verify(): Promise<{ count: number; badCount: number }> {
-    const { client, samples } = this.parts;
+    const { client, hosts, observer, samples } = this.parts;
     const objects = [...samples, ...this.files.listObjects()];
     const reads = await Promise.all(objects.map((object) => readObject(client, object)));
-    const badCount = reads.filter(({ outcome }) => outcome !== "correct").length;
-    return { count: objects.length, badCount };
+    const unreadable = objects.filter((_, index) => reads[index]?.outcome !== "correct");
+    const options = { clock: hosts.clock, signal: new AbortController().signal };
+    const inconsistent = await Promise.all(
+      observer.latest.pgs.map(({ pg }) => scrubPg(client, pg, "deep-scrub-no-repair", options)),
+    );
+    const bad = new Set([...unreadable.map(({ object }) => object), ...inconsistent.flat()]);
+    return { count: objects.length, badCount: bad.size };
   }
 
   async follow(pool: PoolId): Promise<void> {

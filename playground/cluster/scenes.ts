@@ -40,8 +40,8 @@ export async function playScene(name: SceneName, scene: SceneContext): Promise<S
   const load = `By the end of the scene, the client had sent ${formatQuantity(requests, "request")}: ${outcomes}.`;
   const check =
     badCount === 0
-      ? `Afterwards, all ${count} objects were read back and compared byte for byte.`
-      : `Afterwards, ${badCount} of ${count} objects could not be read back correctly.`;
+      ? `Afterwards, all ${count} objects were read back and compared byte for byte, and a deep scrub checked every replica and fragment.`
+      : `Afterwards, ${formatQuantity(badCount, "object")} could not be read back, or had a damaged replica or fragment.`;
   return { isVerified: badCount + wrong === 0, sentences: [...sentences, load, check] };
 }
 
