@@ -11,7 +11,7 @@ const CLONE_PAGES = [
   "CONTRIBUTING.md",
   "README.md",
   "docs/getting-started.md",
-  "docs/how-to/local-cluster.md",
+  "docs/getting-started.md",
 ];
 /** The module that decides whether a suggested command may use npx. */
 const INVOCATION = "cli/output/invocation.ts";

@@ -3,7 +3,7 @@
  * no I/O.
  *
  * A check that yields an "unchecked" finding for a missing measurement is "incomplete", never "ok".
- * docs/reference/doctor.md lists the codes and thresholds.
+ * docs/reference/diagnostics.md lists the codes and thresholds.
  */
 import { describeVerifyError } from "../../cluster/auth/tls-policy.ts";
 import {
@@ -306,7 +306,7 @@ function* listExposedDisks({ exposures }: Survey): Generator<Finding> {
     if (disks === undefined) yield unchecked(host, "no report on the encryption of its disks");
     for (const { path, kind } of disks ?? []) {
       if (kind === "unencrypted") {
-        const fix = "See docs/how-to/encrypt-disks.md#convert-existing-disks.";
+        const fix = "See docs/how-to/encryption.md#convert-existing-disks.";
         yield problem("DISK_UNENCRYPTED", host, `${path} is not encrypted`, fix);
       } else if (kind === "outdated") {
         const fix = `Finish any key rotation, attach the disk, and run systemctl start kelp-disk-keys on ${host}.`;

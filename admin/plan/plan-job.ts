@@ -1,6 +1,6 @@
 /**
  * The active controller's part of an applied plan. It starts the conversion of file systems, reports
- * the progress, retires the former pools and declares the plan done (docs/internals/plans.md).
+ * the progress, retires the former pools and declares the plan done (docs/internals/controller.md).
  *
  * Each run derives its step from the cluster's state, so a new controller simply continues.
  */

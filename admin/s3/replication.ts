@@ -7,7 +7,7 @@
  *
  * A *failback* moves the source role to the target. It copies until the *backlog* of queued
  * versions is small, takes the read-only role "retiring", copies the rest, and *hands over*: the
- * target becomes the source. See docs/internals/bucket-replication.md.
+ * target becomes the source. See docs/internals/gateway.md.
  */
 import {
   type IndexPosition,

@@ -40,7 +40,7 @@ import {
 } from "./mounts.ts";
 
 const REPAIR_HINT =
-  "To repair a header, see docs/how-to/encrypt-disks.md#restore-a-damaged-header.";
+  "To repair a header, see docs/how-to/encryption.md#restore-a-damaged-header.";
 
 export interface KeySource {
   /** The cluster's public keys, oldest first. */

@@ -152,7 +152,7 @@ export function withoutDaemon<L extends Layout>(layout: L, name: string): L {
 }
 
 export const RESTORE_ADVICE =
-  'Keep the directory, and see "Restore a state file" in docs/how-to/lost-monitors.md.';
+  'Keep the directory, and see "Restore a state file" in docs/how-to/disaster-recovery.md.';
 
 export const layoutPath = (directory: string): string => join(directory, "host.json");
 export const osdDirectory = (directory: string, id: number): string => join(directory, `osd.${id}`);

@@ -257,7 +257,7 @@ export class LocalCluster {
     // The cluster needs a majority of its monitors, and one OSD.
     const fatalCount = kind === "mon" ? count / 2 : count;
     if (failedCount >= fatalCount)
-      throw errorWithHint("FAILED", problem, "See its log, and docs/how-to/lost-monitors.md.");
+      throw errorWithHint("FAILED", problem, "See its log, and docs/how-to/disaster-recovery.md.");
     notify(`${problem}; continuing without it`);
   }
 

@@ -1,6 +1,6 @@
 /**
  * The cost of a rack failure for the controller and the OSDs, at several cluster sizes. See
- * docs/internals/scaling.md for what is measured and what is modelled.
+ * docs/internals/performance.md for what is measured and what is modelled.
  */
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { MAX_OSDS_IN_MAP } from "../../controller/membership/boot.ts";

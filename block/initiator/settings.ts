@@ -1,4 +1,4 @@
-/** Initiator settings for Kelp's targets. A test compares docs/how-to/iscsi.md with them. */
+/** Initiator settings for Kelp's targets. A test compares docs/how-to/volumes.md with them. */
 
 export const MULTIPATH_CONFIG_PATH = "/etc/multipath/conf.d/kelp.conf";
 

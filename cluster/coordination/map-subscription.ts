@@ -120,7 +120,7 @@ function divergedError({ epoch }: OsdMap): ClusterError {
   return new ClusterError(
     "MAP_ROLLED_BACK",
     `the coordinator's map history does not continue from this process's epoch ${epoch}; ` +
-      'see "An OSD has a different map history" in docs/how-to/lost-monitors.md',
+      'see "An OSD has a different map history" in docs/how-to/disaster-recovery.md',
   );
 }
 

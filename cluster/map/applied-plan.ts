@@ -1,5 +1,5 @@
 /**
- * The layout that `kelp plan --apply` has chosen for objects and files (docs/internals/plans.md).
+ * The layout that `kelp plan --apply` has chosen for objects and files (docs/internals/controller.md).
  *
  * New data goes to the plan's *target* pools, and existing data is converted to them. The default
  * data pools and the pools of earlier plans are then *former* pools.

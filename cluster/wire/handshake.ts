@@ -79,7 +79,7 @@ type Hello = TypeOf<typeof hello>;
 
 /** A connection uses the highest version that both peers support. */
 const WIRE_VERSION = 16;
-/** Builds that cannot speak this version are refused. See docs/internals/formats.md. */
+/** Builds that cannot speak this version are refused. See docs/internals/runtime.md. */
 const MIN_WIRE_VERSION = 16;
 
 export interface HandshakeIdentity {

@@ -1,4 +1,4 @@
-/** The commands that apply a plan and retire its former pools (docs/internals/plans.md). */
+/** The commands that apply a plan and retire its former pools (docs/internals/controller.md). */
 import { formatQuantity } from "../../cluster/base/format.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profile.ts";

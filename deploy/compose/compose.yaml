@@ -1,4 +1,4 @@
-# Three monitors, three OSDs and an S3 gateway on one machine. See docs/how-to/containers.md.
+# Three monitors, three OSDs and an S3 gateway on one machine. See docs/how-to/install.md.
 #
 #   docker compose --file deploy/compose/compose.yaml --project-name kelp up --detach
 

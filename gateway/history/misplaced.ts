@@ -1,4 +1,4 @@
-/** Finds the stripes that are not where the applied plan wants them (docs/internals/plans.md). */
+/** Finds the stripes that are not where the applied plan wants them (docs/internals/controller.md). */
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
 import type { OwnerEntry, OwnerKind } from "../../client/class/bucket-index/relocation-class.ts";

@@ -1,4 +1,4 @@
-/** The command line of .ci/run. See docs/internals/ci.md. */
+/** The command line of .ci/run. See docs/internals/testing.md. */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

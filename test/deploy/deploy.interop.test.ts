@@ -275,7 +275,7 @@ async function testSingleServer(directory: string): Promise<void> {
   const setup = join(directory, "setup");
   mkdirSync(setup, { mode: 0o755 });
   writeFileSync(join(setup, "kelp.yaml"), "users: { ann: {} }\nbuckets: { notes: { owner: ann } }");
-  const guide = readFileSync("docs/how-to/containers.md", "utf8");
+  const guide = readFileSync("docs/how-to/install.md", "utf8");
   const words = /^ +(kelp up .* --apply \S+)$/m.exec(guide)?.[1]?.split(" ") ?? [];
   const withFile = [...options, `--volume=${setup}:/etc/kelp/setup:ro`, ...words];
   await containers.start({ name: "declared", host, args: withFile }).waitForLine(/^Ready/);

@@ -11,7 +11,7 @@ import { errorWithHint, usageError } from "../../../cluster/base/operation-error
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { readInput } from "../../args/map-file.ts";
 
-/** The result of a module's `create`, as documented in docs/how-to/placement-schemes.md. */
+/** The result of a module's `create`, as documented in docs/how-to/benchmarks.md. */
 interface Layout {
   place(pg: number): number[];
   readonly mapBytes?: number;

@@ -151,7 +151,7 @@ controller:
   nodeSelector: {}
   tolerations: []
 
-# CSI drivers and storage classes. See docs/how-to/kubernetes-volumes.md.
+# CSI drivers and storage classes. See docs/how-to/kubernetes.md.
 csi:
   # Block volumes also need nbd.enabled, and shared volumes nfs.enabled. mode: csi installs both.
   enabled: false

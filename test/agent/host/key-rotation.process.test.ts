@@ -80,7 +80,7 @@ async function connectNbd(host: string, directory: string, caDirectory = directo
   await nbd.open("disk").finally(() => nbd.socket.destroy());
 }
 
-/** Follows "Recover all monitors" in docs/how-to/operate-by-hand.md. */
+/** Follows "Recover all monitors" in docs/how-to/deploy.md. */
 async function loseAndRecoverMonitors(first: Machine, machines: readonly Machine[]): Promise<void> {
   // An earlier snapshot would revoke the credentials of a host that has just been rekeyed.
   const { mzxid } = await first.json(`kelp znode stat ${CREDENTIALS_PATH}`);

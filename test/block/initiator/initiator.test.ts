@@ -143,7 +143,7 @@ test("reports that open-iscsi is missing", async () => {
 });
 
 test("the guide has the settings that Kelp applies", () => {
-  const guide = readFileSync("docs/how-to/iscsi.md", "utf8");
+  const guide = readFileSync("docs/how-to/volumes.md", "utf8");
   expect(guide).toContain(MULTIPATH_CONFIG);
   for (const [name, value] of Object.entries(SESSION_SETTINGS))
     expect(guide).toContain(`\n${name} = ${value}\n`);

@@ -12,7 +12,7 @@ const READ = "Simple BeyondEol ZeroBlocks ReadProtect DpoFua";
 const WRITE = "Simple BeyondEol ZeroBlocks WriteProtect DpoFua";
 const WRITE_SAME =
   "Simple BeyondEol WriteProtect Unmap UnmapUnaligned UnmapUntilEnd UnmapVPD Check InvalidDataOutSize";
-/** The tests that pass without being skipped. docs/reference/iscsi.md explains the others. */
+/** The tests that pass without being skipped. docs/reference/block-protocols.md explains the others. */
 const PASSING = {
   GetLBAStatus: "Simple BeyondEol",
   Inquiry: "Standard AllocLength EVPD BlockLimits MandatoryVPDSBC SupportedVPD VersionDescriptors",

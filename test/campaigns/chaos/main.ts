@@ -1,4 +1,4 @@
-/** `npm run chaos`: a Jepsen-style test of a real cluster. See docs/internals/chaos.md. */
+/** `npm run chaos`: a Jepsen-style test of a real cluster. See docs/internals/testing.md. */
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -164,7 +164,7 @@ async function chaos({
   });
   const unmatched = selection.find((text) => !new Schedule(seed, [text]).next(cluster.topology));
   if (unmatched !== undefined) {
-    print(`no fault available on this machine matches "${unmatched}"; see docs/internals/chaos.md`);
+    print(`no fault available on this machine matches "${unmatched}"; see docs/internals/testing.md`);
     await cluster.close();
     await rm(directory, { recursive: true });
     return USAGE_EXIT_CODE;

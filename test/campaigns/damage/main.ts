@@ -1,4 +1,4 @@
-/** `npm run damage`: see docs/internals/damage.md. */
+/** `npm run damage`: see docs/internals/testing.md. */
 import { inspect } from "node:util";
 import { Command } from "commander";
 import { createPrng, randomPick } from "../../../cluster/base/prng.ts";

@@ -1,4 +1,4 @@
-/** `npm run fuzz`: see docs/internals/fuzzing.md. */
+/** `npm run fuzz`: see docs/internals/testing.md. */
 import { mkdir, mkdtemp, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

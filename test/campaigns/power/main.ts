@@ -1,5 +1,5 @@
 /**
- * `npm run power`: see docs/internals/power.md. The campaign runs in private mount and network
+ * `npm run power`: see docs/internals/testing.md. The campaign runs in private mount and network
  * namespaces, so the kernel removes its mounts and loop devices however it ends.
  */
 import { spawn, spawnSync } from "node:child_process";

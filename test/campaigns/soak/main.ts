@@ -1,5 +1,5 @@
 /**
- * `npm run soak`: see docs/internals/soak.md. The campaign runs in private namespaces, so the kernel
+ * `npm run soak`: see docs/internals/testing.md. The campaign runs in private namespaces, so the kernel
  * removes its daemons, networks and loop devices however it ends.
  */
 import { spawnSync } from "node:child_process";

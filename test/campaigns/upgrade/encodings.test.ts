@@ -1,4 +1,4 @@
-/** Detects a change of a record or message. See docs/internals/formats.md. */
+/** Detects a change of a record or message. See docs/internals/runtime.md. */
 import { readdirSync } from "node:fs";
 import { expect, test } from "vitest";
 import { SUPPORTED_PROTOCOL } from "../../../cluster/wire/handshake.ts";

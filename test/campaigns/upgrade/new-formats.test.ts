@@ -1,4 +1,4 @@
-/** An older daemon rejects a new message, variant or field. See docs/internals/formats.md. */
+/** An older daemon rejects a new message, variant or field. See docs/internals/runtime.md. */
 import { expect, test } from "vitest";
 import { listNewSamples } from "./recorded-samples.ts";
 

@@ -1,6 +1,6 @@
 /**
  * Runs Tempest and Nova's attachment requests against real Cinder services with Kelp's driver.
- * The driver's settings come from docs/how-to/cinder.md, and Tempest's expected results from
+ * The driver's settings come from docs/how-to/clouds.md, and Tempest's expected results from
  * docs/reference/support.md.
  */
 

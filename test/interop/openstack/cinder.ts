@@ -12,7 +12,7 @@ import type { LinuxGuest } from "../vm/linux-guest.ts";
 import type { Keystone } from "./keystone.ts";
 import { RELEASE_PYTHON } from "./release.ts";
 
-const GUIDE = readFileSync("docs/how-to/cinder.md", "utf8");
+const GUIDE = readFileSync("docs/how-to/clouds.md", "utf8");
 const BACKENDS = ["kelp", "kelp2"];
 const MICROVERSION = "3.70";
 const TIMEOUT_MS = 180_000;

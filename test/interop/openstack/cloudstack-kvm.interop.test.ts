@@ -108,7 +108,7 @@ describe.skipIf(isMissing)("CloudStack (needs KELP_CLOUDSTACK and KELP_CLOUDSTAC
   });
 });
 
-/** Follows docs/how-to/cloud-nfs.md and cloudstack.md. Everything stops at the end of the test. */
+/** Follows docs/how-to/clouds.md and cloudstack.md. Everything stops at the end of the test. */
 async function startCloud() {
   const site = new Site();
   const api = await logIn("admin", "password");
@@ -118,7 +118,7 @@ async function startCloud() {
     startKvmHost(api, site.net, name),
     formCluster(site),
   ]);
-  const guide = readFileSync("docs/how-to/cloud-nfs.md", "utf8");
+  const guide = readFileSync("docs/how-to/clouds.md", "utf8");
   const config = assertDefined(/\[ Server [^`]*/.exec(guide)?.[0], "nfsmount.conf in the guide");
   await installFiles(shell, { "/etc/nfsmount.conf": config.replace("192.0.2.100", site.ip) });
   const url = `nfs://${site.ip}`;

@@ -1,4 +1,4 @@
-/** A User-Mode Linux guest with libvirt, and the initiator settings of docs/how-to/iscsi.md. */
+/** A User-Mode Linux guest with libvirt, and the initiator settings of docs/how-to/volumes.md. */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { MULTIPATH_CONFIG_PATH } from "../../../block/initiator/settings.ts";

@@ -1,9 +1,9 @@
-/** Reads the settings for Glance and for Cinder's backups from docs/how-to/openstack.md. */
+/** Reads the settings for Glance and for Cinder's backups from docs/how-to/clouds.md. */
 import { readFileSync } from "node:fs";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { type Keystone, type KeystoneUser, PASSWORD } from "./keystone.ts";
 
-const GUIDE = readFileSync("docs/how-to/openstack.md", "utf8");
+const GUIDE = readFileSync("docs/how-to/clouds.md", "utf8");
 
 /** A gateway, with credentials for S3 and for Swift. */
 export interface ObjectStore {

@@ -1,6 +1,6 @@
 /**
  * Runs Tempest, Swift clients and OpenStack's storage drivers against one cluster and a real Keystone.
- * Their settings come from docs/how-to/openstack.md, and Tempest's expected results from
+ * Their settings come from docs/how-to/clouds.md, and Tempest's expected results from
  * docs/reference/support.md.
  */
 import { readFileSync } from "node:fs";

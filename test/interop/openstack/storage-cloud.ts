@@ -92,7 +92,7 @@ async function startKelp(keystone: Keystone) {
   return { info, kelp };
 }
 
-/** Boots a guest with the initiator settings of docs/how-to/iscsi.md. */
+/** Boots a guest with the initiator settings of docs/how-to/volumes.md. */
 async function bootInitiator(net: NetHosts) {
   const guest = await bootLinux(net, GUEST_NUMBER, GUEST_MEMORY_MIB);
   await startIscsi(guest);

@@ -61,9 +61,9 @@ function awsCli(): void {
     expect(listing).toMatch(/ 21 tree\/with space\/naïve \+ 100%\.txt\n/);
   });
 
-  test("assumes a role as in docs/how-to/scoped-credentials.md", async () => {
+  test("assumes a role as in docs/how-to/users.md", async () => {
     const guide = await readFile(
-      new URL("../../../docs/how-to/scoped-credentials.md", import.meta.url),
+      new URL("../../../docs/how-to/users.md", import.meta.url),
       "utf8",
     );
     const blocks = guide.split("```");

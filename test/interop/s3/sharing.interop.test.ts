@@ -1,4 +1,4 @@
-/** Shares a bucket and backs up all buckets with rclone, as in docs/how-to/sharing.md. */
+/** Shares a bucket and backs up all buckets with rclone, as in docs/how-to/users.md. */
 import { expect, onTestFinished, test } from "vitest";
 import { interopTool } from "../../harness/interop.ts";
 import { S3Cluster } from "./s3-cluster.ts";

@@ -1,4 +1,4 @@
-/** `kelp volume map` and `unmap` in a Linux guest, following docs/how-to/iscsi.md. */
+/** `kelp volume map` and `unmap` in a Linux guest, following docs/how-to/volumes.md. */
 import { expect, test } from "vitest";
 import { type IscsiSite, readGuide, startIscsiSite } from "./iscsi-site.ts";
 import { describeWithLinux, startMultipath } from "./linux-guest.ts";

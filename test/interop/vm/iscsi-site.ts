@@ -89,6 +89,6 @@ export async function attachByHand(guest: Guest, access: IscsiAccess): Promise<s
 
 /** Returns a code block that follows a heading of the iSCSI guide. */
 export function readGuide(heading: string, index = 0): string {
-  const section = readFileSync("docs/how-to/iscsi.md", "utf8").split(`## ${heading}\n`)[1];
+  const section = readFileSync("docs/how-to/volumes.md", "utf8").split(`## ${heading}\n`)[1];
   return assertDefined(section?.split(/^```\w*\n/m)[2 * index + 1], `code in "${heading}"`);
 }

@@ -1,4 +1,4 @@
-/** Follows docs/how-to/virtual-machines.md with two libvirt daemons and a `kelp up` cluster. */
+/** Follows docs/how-to/volumes.md with two libvirt daemons and a `kelp up` cluster. */
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { symlink, writeFile } from "node:fs/promises";
@@ -22,7 +22,7 @@ const WAIT = { timeoutMs: GUEST_TIMEOUT_MS, intervalMs: 250 };
 
 /** Returns the guide's shell blocks in order, each with the heading of its section. */
 function readGuide(): { heading: string; script: string }[] {
-  const sections = readFileSync("docs/how-to/virtual-machines.md", "utf8").split("\n## ");
+  const sections = readFileSync("docs/how-to/volumes.md", "utf8").split("\n## ");
   return sections.flatMap((section) =>
     [...section.matchAll(/^```sh\n([^`]*)^```$/gm)].map(([, script = ""]) => ({
       heading: section.slice(0, section.indexOf("\n")),

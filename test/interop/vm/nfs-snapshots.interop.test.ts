@@ -1,4 +1,4 @@
-/** Snapshots and extended attributes with Linux's NFS client, and with docs/how-to/samba.md. */
+/** Snapshots and extended attributes with Linux's NFS client, and with docs/how-to/file-systems.md. */
 import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -24,7 +24,7 @@ const DUMP_XATTRS = "getfattr -hRd -e hex .";
 
 /** Returns a code block of the Samba guide, with the addresses of `net`. */
 function readGuide(net: NetHosts, heading: string, index = 0): string {
-  const section = readFileSync("docs/how-to/samba.md", "utf8").split(`## ${heading}\n`)[1];
+  const section = readFileSync("docs/how-to/file-systems.md", "utf8").split(`## ${heading}\n`)[1];
   return assertDefined(section?.split(/^```\w*\n/m)[2 * index + 1], `code in "${heading}"`)
     .replaceAll("192.0.2.20", net.ipOf(GUEST))
     .replaceAll("192.0.2.100", net.ipOf(SERVER))

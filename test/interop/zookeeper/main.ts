@@ -73,7 +73,7 @@ async function compareUntil(
 ): Promise<{ readonly found: boolean; readonly checked: number }> {
   const kinds = [APACHE_REFERENCE, SUBJECTS[subject]];
   const jars = libraryPath("zookeeper");
-  if (!existsSync(jars)) throw new Error(`${jars} is missing; see docs/internals/ci.md`);
+  if (!existsSync(jars)) throw new Error(`${jars} is missing; see docs/internals/testing.md`);
   const started: Ensemble[] = [];
   try {
     for (const kind of kinds) {

@@ -1,4 +1,4 @@
-/** What an applied plan waits for, leaves alone and frees (docs/internals/plans.md). */
+/** What an applied plan waits for, leaves alone and frees (docs/internals/controller.md). */
 import { changeMap } from "../../../admin/cluster/cluster.ts";
 import { OperationContext, openOsds } from "../../../admin/core/context.ts";
 import { runOperation } from "../../../admin/core/operation.ts";

@@ -1,4 +1,4 @@
-/** Applies plans to a cluster with buckets, files, history and backups (docs/internals/plans.md). */
+/** Applies plans to a cluster with buckets, files, history and backups (docs/internals/controller.md). */
 import { runBackups } from "../../../admin/backup/run.ts";
 import { checkData } from "../../../admin/check/operations.ts";
 import { changeMap } from "../../../admin/cluster/cluster.ts";

@@ -1,4 +1,4 @@
-/** Follows docs/how-to/lost-monitors.md after destroying all monitors of a real cluster. */
+/** Follows docs/how-to/disaster-recovery.md after destroying all monitors of a real cluster. */
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { readFile, rm } from "node:fs/promises";
