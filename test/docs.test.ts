@@ -17,6 +17,7 @@ import {
   findUnknownCommands,
 } from "./harness/document-commands.ts";
 import { readGuides } from "./harness/guides.ts";
+import { renderHealthReference } from "./harness/health-reference.ts";
 import { renderLimitsReference } from "./harness/limits-reference.ts";
 import { renderMetricsReference } from "./harness/metrics-reference.ts";
 import { renderCliReference, renderConfigReference } from "./harness/reference-docs.ts";
@@ -86,6 +87,7 @@ test("the generated references are up to date (npm run docs)", async () => {
   await expect(renderConfigReference()).toMatchFileSnapshot("../docs/reference/configuration.md");
   await expect(renderMetricsReference()).toMatchFileSnapshot("../docs/reference/metrics.md");
   await expect(renderLimitsReference()).toMatchFileSnapshot("../docs/reference/limits.md");
+  await expect(renderHealthReference()).toMatchFileSnapshot("../docs/reference/health.md");
   const schema = { $schema: "http://json-schema.org/draft-07/schema#", ...fileSchema };
   await expect(`${JSON.stringify(schema, undefined, 2)}\n`).toMatchFileSnapshot(
     "../docs/reference/kelp.schema.json",
@@ -179,27 +181,12 @@ describe("C34: the advice of incidents", () => {
   });
 });
 
-describe("troubleshooting.md", () => {
-  const text = readFileSync("docs/how-to/troubleshooting.md", "utf8");
-
-  test("has a section for each health code that quotes its explanation", () => {
-    const sections = [...text.matchAll(/^### ([A-Z_]+)\n\n> (.*)\n/gm)];
-    const expected = Object.entries(HEALTH_CODES).map(([code, { explanation }]) => [
-      code,
-      explanation,
-    ]);
-    expect(Object.fromEntries(sections.map(([, code, line]) => [code, line]))).toEqual(
-      Object.fromEntries(expected),
-    );
-  });
-
-  test("health checks suggest commands that exist", async () => {
-    const shown = Object.values(HEALTH_CODES).flatMap(({ command }) =>
-      extractCommands(`\`${command}\``),
-    );
-    expect(shown).toHaveLength(Object.keys(HEALTH_CODES).length);
-    expect((await Promise.all(shown.map(findUsageError))).filter(Boolean)).toEqual([]);
-  });
+test("health checks suggest commands that exist", async () => {
+  const shown = Object.values(HEALTH_CODES).flatMap(({ command }) =>
+    extractCommands(`\`${command}\``),
+  );
+  expect(shown).toHaveLength(Object.keys(HEALTH_CODES).length);
+  expect((await Promise.all(shown.map(findUsageError))).filter(Boolean)).toEqual([]);
 });
 
 describe("s3-compatibility.md", () => {

@@ -7,12 +7,7 @@ import { expect, test } from "vitest";
 import { readTree } from "./harness/structure.ts";
 
 /** These pages tell the reader to work in a clone, where npx runs the clone's command. */
-const CLONE_PAGES = [
-  "CONTRIBUTING.md",
-  "README.md",
-  "docs/getting-started.md",
-  "docs/getting-started.md",
-];
+const CLONE_PAGES = ["CONTRIBUTING.md", "README.md", "docs/getting-started.md"];
 /** The module that decides whether a suggested command may use npx. */
 const INVOCATION = "cli/output/invocation.ts";
 

@@ -21,7 +21,7 @@ tests:
           - exp_labels: { job: kelp, code: OSD_FULL, severity: critical }
             exp_annotations:
               summary: Health check OSD_FULL is failing. Run kelp health --detail.
-              runbook: docs/how-to/troubleshooting.md#osd_full
+              runbook: docs/reference/health.md#osd_full
       - { alertname: KelpHealthWarning, eval_time: 19m, exp_alerts: [] }
       - alertname: KelpHealthWarning
         eval_time: 21m
@@ -29,7 +29,7 @@ tests:
           - exp_labels: { job: kelp, code: PG_DEGRADED, severity: warning }
             exp_annotations:
               summary: Health check PG_DEGRADED has a warning. Run kelp health --detail.
-              runbook: docs/how-to/troubleshooting.md#pg_degraded
+              runbook: docs/reference/health.md#pg_degraded
 
   - name: a down OSD fires until OSD_DOWN is muted, and is not also reported as unreachable
     interval: 1m
@@ -50,7 +50,7 @@ tests:
           - exp_labels: { job: kelp, osd: osd.1, osd_host: h1, severity: warning }
             exp_annotations:
               summary: osd.1 on h1 is down.
-              runbook: docs/how-to/troubleshooting.md#osd_down
+              runbook: docs/reference/health.md#osd_down
       - { alertname: KelpOsdDown, eval_time: 16m, exp_alerts: [] }
       - { alertname: KelpDaemonUnreachable, eval_time: 14m, exp_alerts: [] }
 
@@ -73,7 +73,7 @@ tests:
           - exp_labels: { job: kelp, severity: warning }
             exp_annotations:
               summary: At the rate of the last six hours, the disks will be full within three days.
-              runbook: docs/how-to/troubleshooting.md#osd_nearfull
+              runbook: docs/reference/health.md#osd_nearfull
 
   - name: one dead monitor is unreachable, and the loss of the others ends the quorum
     interval: 1m
@@ -102,7 +102,7 @@ tests:
           - exp_labels: { job: kelp, severity: critical }
             exp_annotations:
               summary: No monitor is serving clients.
-              runbook: docs/how-to/troubleshooting.md#mon_down
+              runbook: docs/reference/health.md#mon_down
       - { alertname: KelpNoActiveController, eval_time: 11m, exp_alerts: [] }
       - alertname: KelpNoActiveController
         eval_time: 13m
@@ -304,4 +304,4 @@ tests:
           - exp_labels: { job: kelp, bucket: photos, severity: warning }
             exp_annotations:
               summary: The copy of bucket photos is over 15 minutes behind.
-              runbook: docs/how-to/troubleshooting.md#replication_delayed
+              runbook: docs/reference/health.md#replication_delayed

@@ -11,7 +11,7 @@ groups:
           severity: critical
         annotations:
           summary: "Health check {{ $labels.code }} is failing. Run kelp health --detail."
-          runbook: docs/how-to/troubleshooting.md#{{ $labels.code | toLower }}
+          runbook: docs/reference/health.md#{{ $labels.code | toLower }}
 
       # KelpOsdDown covers OSD_DOWN, with one alert per OSD.
       - alert: KelpHealthWarning
@@ -22,7 +22,7 @@ groups:
           severity: warning
         annotations:
           summary: "Health check {{ $labels.code }} has a warning. Run kelp health --detail."
-          runbook: docs/how-to/troubleshooting.md#{{ $labels.code | toLower }}
+          runbook: docs/reference/health.md#{{ $labels.code | toLower }}
 
       # The second condition makes this alert respect kelp health mute OSD_DOWN.
       - alert: KelpOsdDown
@@ -34,7 +34,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.osd }} on {{ $labels.osd_host }} is down."
-          runbook: docs/how-to/troubleshooting.md#osd_down
+          runbook: docs/reference/health.md#osd_down
 
       - alert: KelpClusterFillingUp
         expr: |
@@ -46,7 +46,7 @@ groups:
           severity: warning
         annotations:
           summary: "At the rate of the last six hours, the disks will be full within three days."
-          runbook: docs/how-to/troubleshooting.md#osd_nearfull
+          runbook: docs/reference/health.md#osd_nearfull
 
   - name: kelp-daemons
     rules:
@@ -59,7 +59,7 @@ groups:
           severity: critical
         annotations:
           summary: "No monitor is serving clients."
-          runbook: docs/how-to/troubleshooting.md#mon_down
+          runbook: docs/reference/health.md#mon_down
 
       - alert: KelpNoActiveController
         expr: |
@@ -183,7 +183,7 @@ groups:
           severity: warning
         annotations:
           summary: "The copy of bucket {{ $labels.bucket }} is over 15 minutes behind."
-          runbook: docs/how-to/troubleshooting.md#replication_delayed
+          runbook: docs/reference/health.md#replication_delayed
 
       - alert: KelpAccessLogDropping
         expr: |

@@ -140,7 +140,7 @@ async function testZones(directory: string): Promise<void> {
   await admin("kelp check; kelp check --repair");
   if (KELP_LONG) await checkOffSite(admin, gateway, checkObject);
 
-  // The steps of "Provide volumes to pods" in docs/how-to/kubernetes.md.
+  // The steps of "If Kelp runs in Kubernetes" in docs/how-to/kubernetes.md.
   await release.kubectl("delete statefulset kelp-monitor kelp-osd --cascade=orphan");
   await release.helm(
     "upgrade",

@@ -138,7 +138,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Volumes of all provisioners | ${count("block/volume/catalog.ts", "MAX_PROVISIONED_VOLUMES")}, less the other volumes |
 | NBD connections per server | ${count("block/nbd/server.ts", "MAX_CONNECTIONS - NEGOTIATION_RESERVE")}, to ${count("block/nbd/exports.ts", "MAX_OPEN_EXPORTS")} volumes and snapshots |
 | NBD request | ${bytes("block/nbd/exports.ts", "MAX_PAYLOAD_SIZE")} |
-| Delay by a [rate limit](nbd.md#rate-limits) | ${count("block/volume/throttle.ts", "MAX_DELAY_MS / 1_000")} s, for ${count("block/nbd/transmission.ts", "MAX_DELAYED_REQUESTS")} requests per NBD connection |
+| Delay by a [rate limit](block-protocols.md#rate-limits) | ${count("block/volume/throttle.ts", "MAX_DELAY_MS / 1_000")} s, for ${count("block/nbd/transmission.ts", "MAX_DELAYED_REQUESTS")} requests per NBD connection |
 | iSCSI sessions per server | ${count("block/iscsi/server.ts", "MAX_SESSIONS")} |
 | Request memory per block or NFS server | ${bytes("cluster/net/budget.ts", "REQUEST_MEMORY.capacity")}; then requests wait |
 

@@ -4,6 +4,7 @@
 # monitors:  only monitors, as a replacement for a ZooKeeper ensemble
 # external:  controllers, OSDs and gateways that use an existing ZooKeeper
 # csi:       only the CSI drivers, for a Kelp cluster outside Kubernetes
+# The mode of a release cannot be changed.
 mode: full
 
 image:
@@ -133,7 +134,8 @@ nfs:
   enabled: false
   # Servers per group. One is active, and the others are standbys.
   replicas: 2
-  # The Service of each server group. Kubernetes chooses the clusterIP if it is empty.
+  # The Service of each server group. Clients mount the clusterIP, which Kubernetes chooses if it is
+  # empty. If your deployment tool skips EndpointSlices, apply the chart's slice yourself.
   groups:
     default: { type: ClusterIP, clusterIP: "" }
   extraArgs: []
@@ -166,7 +168,9 @@ csi:
     registry: ""
     tags: { provisioner: v6.3.0, attacher: v4.12.0, resizer: v2.2.1, snapshotter: v8.6.0 }
     resources: { requests: { cpu: 5m, memory: 32Mi } }
-  # The storage classes kelp-block and kelp-shared.
+  # The storage classes kelp-block and kelp-shared. Both take the parameter pool. kelp-block also
+  # takes csi.storage.k8s.io/fstype (ext4 or xfs). kelp-shared also takes group, a group of NFS
+  # servers, and clients, the comma-separated addresses and ranges that always have access.
   block: { isDefault: false, reclaimPolicy: Delete, parameters: {}, mountOptions: [] }
   shared: { isDefault: false, reclaimPolicy: Delete, parameters: {}, mountOptions: [] }
   # The privileged pods that mount volumes.

@@ -1,4 +1,4 @@
-/** Real SMTP and HTTP servers on loopback, which stop when the test ends. */
+/** Real SMTP and HTTP servers, by default on loopback, which stop when the test ends. */
 import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
@@ -10,15 +10,15 @@ import { createThirdPartyCa } from "../../harness/third-party-ca.ts";
 
 export const PASSWORD = "p@ss/w%rd";
 
-async function createIdentity() {
+async function createIdentity(address: string) {
   const { pem: ca, issue } = await createThirdPartyCa("private");
-  const key = await issue("CN=receiver");
+  const key = await issue("CN=receiver", { names: ["localhost", address] });
   return { ca, tls: { key, cert: key } };
 }
 
 /** Accepts logins without TLS too, so that a leaked password shows in `logins`. */
-export async function startSmtp({ hasTls = true, secure = false } = {}) {
-  const { ca, tls } = await createIdentity();
+export async function startSmtp({ hasTls = true, secure = false, address = "127.0.0.1" } = {}) {
+  const { ca, tls } = await createIdentity(address);
   const logins: { isSecure: boolean }[] = [];
   const mails: string[] = [];
   const smtp = new SMTPServer({
@@ -39,17 +39,17 @@ export async function startSmtp({ hasTls = true, secure = false } = {}) {
       done();
     },
   });
-  smtp.on("error", () => {}).listen(0, "127.0.0.1");
+  smtp.on("error", () => {}).listen(0, address);
   await once(smtp.server, "listening");
   onTestFinished(() => void smtp.close(() => {}));
-  const host = `127.0.0.1:${(smtp.server.address() as AddressInfo).port}`;
+  const host = `${address}:${(smtp.server.address() as AddressInfo).port}`;
   const url = `smtp${secure ? "s" : ""}://ann@example.com@${host}?to=bob+kelp@example.com`;
   return { host, url, ca, logins, mails };
 }
 
 /** With status 0, requests get no response. */
-export async function startHttp({ hasTls = false } = {}) {
-  const { ca, tls } = await createIdentity();
+export async function startHttp({ hasTls = false, address = "127.0.0.1" } = {}) {
+  const { ca, tls } = await createIdentity(address);
   const requests: { path: string; headers: http.IncomingHttpHeaders; body: string }[] = [];
   const handle: http.RequestListener = async (request, response) => {
     const body = await text(request).catch(() => "");
@@ -57,9 +57,9 @@ export async function startHttp({ hasTls = false } = {}) {
     if (receiver.status > 0) response.writeHead(receiver.status).end(request.url);
   };
   const server = hasTls ? https.createServer(tls, handle) : http.createServer(handle);
-  await once(server.listen(0, "127.0.0.1"), "listening");
+  await once(server.listen(0, address), "listening");
   onTestFinished(() => server.close().closeAllConnections());
-  const url = `http${hasTls ? "s" : ""}://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const url = `http${hasTls ? "s" : ""}://${address}:${(server.address() as AddressInfo).port}`;
   const receiver = { url, ca, requests, status: 200 };
   return receiver;
 }

@@ -121,8 +121,8 @@ test("the digest follows the values and secrets, and survives a rotation of the 
   expect(digest(text, "one", randomBytes(32))).not.toBe(original);
 });
 
-test.each(["how-to", "reference"])("the examples in docs/%s/apply.md are valid", (folder) => {
-  const blocks = readFileSync(`docs/${folder}/apply.md`, "utf8").split("```yaml\n").slice(1);
+test("the examples in docs/reference/apply.md are valid", () => {
+  const blocks = readFileSync("docs/reference/apply.md", "utf8").split("```yaml\n").slice(1);
   const text = blocks.map((block) => block.slice(0, block.indexOf("```"))).join("");
   writeFileSync(join(directory, "chat-url"), "a");
   const env = { APP_SECRET: "a", VAULT_ACCESS_KEY: "a", VAULT_SECRET_KEY: "a" };

@@ -1,4 +1,4 @@
-/** Counts the requests on which "Requests to the remote" in docs/how-to/manage-backups.md is based. */
+/** Counts the requests on which "Requests to the remote" in docs/reference/benchmarks.md is based. */
 import { expect, test } from "vitest";
 import { LockingStore } from "../../../admin/repository/locks.ts";
 import { prepareLocks } from "../../../admin/repository/probe.ts";

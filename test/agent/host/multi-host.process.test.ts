@@ -1,14 +1,17 @@
 /** Runs the commands of the guides to hosts, with network namespaces as hosts. */
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { PASSWORD, startHttp, startSmtp } from "../../admin/alerts/receivers.ts";
 import { NbdClient } from "../../block/nbd/nbd-client.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { useCleanup } from "../../harness/cleanup.ts";
 import { checkNamespaceSupport, NetHosts } from "../../harness/cluster/net-hosts.ts";
 import { DEFAULT_TIMEOUT_MS, waitFor } from "../../harness/cluster/wait.ts";
+import { listShellCommands } from "../../harness/guides.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
 import { copyBuild, NEXT_RELEASE, patchToNextBuild } from "../../harness/next-build.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Machine } from "./machine.ts";
@@ -20,19 +23,34 @@ const skipReason = checkNamespaceSupport();
 const root = useTemporaryDirectory(beforeEach);
 const onCleanup = useCleanup();
 
-const PAGES = [
-  "manual/first-server",
-  "manual/more-servers",
-  "manual/store-data",
-  "manual/maintenance",
-  "how-to/hosts",
-];
-const SECTIONS = new Map(
-  PAGES.flatMap((page) => readFileSync(`docs/${page}.md`, "utf8").split(/^## /m)).map((section) => [
-    section.split("\n", 1)[0] ?? "",
-    section,
-  ]),
+const MANUAL = readdirSync("docs/manual").map((name) =>
+  readFileSync(`docs/manual/${name}`, "utf8"),
 );
+const OTHER_PAGES = ["README.md", "docs/how-to/hosts.md"].map((path) => readFileSync(path, "utf8"));
+const SECTIONS = new Map(
+  [...MANUAL, ...OTHER_PAGES]
+    .flatMap((text) => text.split(/^## /m))
+    .map((section) => [section.split("\n", 1)[0] ?? "", section]),
+);
+const README_SERVERS = "Run on your own servers";
+
+/** The commands of the manual that `Owner` does not run, by the test that does. */
+const RUN_ELSEWHERE = [
+  // The first test of this file.
+  /^kelp (?:bootstrap .* \/dev\/sdd|host add |restart --rolling|versions)/,
+  // test/campaigns/story, which has systemd, a floating address and block devices.
+  /^(?:apt install \.|cp \/var\/lib\/kelp\/key |kelp (?:endpoint set|disk erase|host replace) )/,
+  // test/campaigns/story/addresses.interop.test.ts
+  /^kelp host (?:set-address|confirm-move)/,
+  // test/campaigns/upgrade/packages.interop.test.ts
+  /^apt install --allow-downgrades /,
+];
+/** These commands ask for confirmation on a terminal. */
+const ASKS = /^kelp (?:disk (?:replace|rm)|history purge|backup restore|bucket set .* off)\b/;
+
+function listCommands(heading: string): string[] {
+  return listShellCommands(assertDefined(SECTIONS.get(heading), `the section "${heading}"`));
+}
 
 class Guide {
   /** The sections that name the hosts for their commands and have not been run, by heading. */
@@ -237,6 +255,161 @@ async function upgrade(guide: Guide, build: string): Promise<void> {
   expect(listPids().filter((pid) => before.includes(pid))).toHaveLength(3);
 }
 
+/** Runs the manual's commands, with real values in place of the examples. */
+class Owner {
+  readonly guide = new Guide(KELP_SCRIPT);
+  readonly remaining = new Set([
+    ...MANUAL.flatMap(listShellCommands),
+    ...listCommands(README_SERVERS),
+  ]);
+  readonly #values: [string | RegExp, string][] = [
+    [/\/root\//g, ""],
+    ["10.0.0.1", this.guide.net.ipOf(1)],
+    ["10.0.0.0", this.guide.net.ipOf(0)],
+    [/(?<=^kelp (?:bootstrap|join) .*--disk) .*/g, " /mnt/disk1"],
+    ["add /dev/sde", "add host2:/mnt/disk2"],
+    // The directories that stand for disks are not mount points.
+    ["--disk /dev/sdd", "--disk /mnt/disk3 --force"],
+  ];
+
+  define(example: string | RegExp, value: string): void {
+    this.#values.push([example, value]);
+  }
+
+  /** All hosts share the working directory, which stands for the owner's copies of files. */
+  shell(number: number, script: string): Promise<string> {
+    return this.guide.host(number).run(`cd ${root}\n${script}`);
+  }
+
+  async run(number: number, command = ""): Promise<string> {
+    this.remaining.delete(command);
+    const line = this.#values.reduce((text, [from, to]) => text.replaceAll(from, to), command);
+    // The doctor exits with 1 if the machine that runs the test has a problem.
+    const suffix = ASKS.test(line)
+      ? " --yes"
+      : line.startsWith("kelp doctor")
+        ? " || [ $? = 1 ]"
+        : "";
+    const input = line.includes("--password -") ? PASSWORD : "password";
+    const script = `cd ${root}\necho '${input}' | ${line}${suffix}`;
+    const { isSuccess, out, err } = await this.guide.host(number).try(script);
+    expect.soft(isSuccess, `${line}\n${out}${err}`).toBe(true);
+    return out;
+  }
+
+  async follow(number: number, ...headings: string[]): Promise<string> {
+    let output = "";
+    for (const command of headings.flatMap(listCommands)) output += await this.run(number, command);
+    return output;
+  }
+}
+
+/** Grows host1 to three hosts, as the README does. host4 is the remote for backups. */
+async function growFromOneDisk(owner: Owner): Promise<void> {
+  const { net } = owner.guide;
+  const [bootstrap, addDisk, joinHost] = listCommands(README_SERVERS);
+  const [banner] = await Promise.all([
+    owner.run(1, bootstrap),
+    owner.shell(
+      4,
+      `kelp bootstrap --address ${net.ipOf(4)} --disk /mnt/disk1 --no-nbd --no-nfs
+      kelp user create main-site --access-key KEY --secret-key password; kelp auth ca > vault.pem`,
+    ),
+  ]);
+  owner.define("TOKEN --disk", `${/kelp1_\S+/.exec(banner)?.[0]} --disk`);
+  owner.define(/vault\.example\.com(\S*)/g, `${net.ipOf(4)}:9000$1 --ca-file vault.pem`);
+  await Promise.all([owner.run(2, joinHost), owner.run(3, joinHost)]);
+  expect(await owner.run(2, addDisk)).toContain("osd.3");
+  await owner.guide.waitForHealth();
+  await owner.shell(1, "cp /var/lib/kelp/key kelp.key");
+  await owner.run(1, listCommands("Save the cluster key").at(-1));
+  await owner.run(1, listCommands("Give it a name").at(-1));
+  await owner.follow(1, "Calculate the usable space", "Check the cluster");
+}
+
+async function setUpAlerts(owner: Owner): Promise<void> {
+  const address = owner.guide.net.ipOf(254);
+  const [smtp, hook] = [await startSmtp({ address }), await startHttp({ address })];
+  writeFileSync(join(root, "mail.pem"), smtp.ca);
+  owner.define(/smtp\.example\.com(\S+)/g, `${smtp.host}$1 --ca-file mail.pem`);
+  owner.define("https://checks.example.com", hook.url);
+  owner.define("https://ntfy.sh", `ntfy+${hook.url}`);
+  await owner.follow(
+    1,
+    "# Get alerts",
+    "Detect a dead cluster",
+    "Check, change or remove a destination",
+  );
+  expect.soft(smtp.mails).not.toEqual([]);
+  expect
+    .soft(hook.requests.map(({ path }) => path))
+    .toEqual(expect.arrayContaining(["/ping/TOKEN", "/TOPIC"]));
+}
+
+async function loseAndRestoreData(owner: Owner): Promise<void> {
+  writeFileSync(join(root, "a.jpg"), CONTENT);
+  await owner.follow(1, "Create a bucket", "Add users", "Create a volume", "Create a file system");
+  await owner.shell(
+    1,
+    "kelp volume import a.jpg web; kelp bucket create cache; kelp s3 cp a.jpg s3://photos/passport.jpg",
+  );
+  await owner.follow(1, "Choose how long to keep history", "Set a budget");
+  const nfs = await NfsClient.mount(`${owner.guide.net.ipOf(1)}:2049`, "/shared", {
+    reconnectMs: 200,
+    usesPrivilegedPort: true,
+  });
+  onCleanup(() => nfs.close());
+  await nfs.write(await nfs.create(nfs.root, "reports"), 0, CONTENT);
+  await owner.follow(1, "Set up backups");
+  const readStatus = () => owner.follow(1, "Check what is protected");
+  for (const subject of ["photos", "web", "shared"])
+    await expect
+      .poll(readStatus, { timeout: 180_000, interval: 3_000 })
+      .toMatch(new RegExp(`${subject} .* protected`));
+
+  owner.define(/--at (?:"[^"]*"|\S+)/g, `--at ${new Date().toISOString()}`);
+  await nfs.remove(nfs.root, "reports");
+  for (const heading of ["# Get data back", "Restore an object, a file or a volume"]) {
+    await owner.shell(1, "kelp s3 rm s3://photos/2026/a.jpg");
+    await owner.follow(1, heading);
+    await owner.shell(1, "kelp s3 cp s3://photos/2026/a.jpg - | cmp - a.jpg");
+  }
+  await owner.shell(1, "kelp volume export web-old - | cmp - a.jpg");
+  const file = await nfs.lookup(nfs.root, "reports");
+  expect(Buffer.from(await nfs.read(file, 0, CONTENT.length))).toEqual(CONTENT);
+  nfs.close();
+  await owner.follow(1, "Free space, or erase data for good");
+}
+
+async function maintainCluster(owner: Owner): Promise<void> {
+  const { guide } = owner;
+  await owner.follow(2, "# Manage disks and capacity", "Replace a disk");
+  await guide.waitForHealth();
+  await owner.follow(2, "Remove a disk");
+  await guide.waitForHealth();
+  const [enter, reboot = "", exit] = listCommands("Reboot or repair a server");
+  await owner.run(1, enter);
+  guide.host(2).kill();
+  guide.host(2).install(reboot, "kelp agent --detach");
+  await owner.run(2, reboot);
+  await owner.run(1, exit);
+  await guide.waitForHealth();
+  await owner.run(1, listCommands("Upgrade")[0]);
+  await owner.follow(1, "Finish the upgrade", "The cluster is slow", "Report a bug");
+  expect.soft(existsSync(join(root, "report.tar.gz"))).toBe(true);
+}
+
+async function recoverFromBackups(owner: Owner): Promise<void> {
+  for (const number of [1, 2, 3]) owner.guide.host(number).kill();
+  const keys = "--access-key KEY --secret-key password";
+  await owner.shell(4, `kelp s3 cp --recursive s3://backups/ /mnt/copy ${keys}`);
+  await owner.follow(4, "Get your data out without a cluster");
+  expect.soft(readFileSync(join(root, "restored/buckets/photos/2026/a.jpg"))).toEqual(CONTENT);
+  await owner.shell(5, `kelp bootstrap --address ${owner.guide.net.ipOf(5)} --disk /mnt/disk1`);
+  await owner.follow(5, "Recover from a lost cluster");
+  await owner.shell(5, "kelp s3 cp s3://photos/2026/a.jpg - | cmp - a.jpg");
+}
+
 describe.skipIf(skipReason !== undefined)(
   `the multi-host guide (${skipReason ?? "as root"})`,
   () => {
@@ -265,6 +438,17 @@ describe.skipIf(skipReason !== undefined)(
       });
       await load.verify();
       expect([...guide.remaining.keys()]).toEqual([]);
+    });
+
+    test("the other commands of the owner's manual work", { timeout: TIMEOUT_MS }, async () => {
+      const owner = new Owner();
+      await timed("grow from one disk", () => growFromOneDisk(owner));
+      await timed("lose and restore data", () => loseAndRestoreData(owner));
+      await timed("maintain the cluster", () => maintainCluster(owner));
+      await timed("set up alerts", () => setUpAlerts(owner));
+      await timed("recover from backups", () => recoverFromBackups(owner));
+      const isRunElsewhere = (command: string) => RUN_ELSEWHERE.some((each) => each.test(command));
+      expect([...owner.remaining].filter((command) => !isRunElsewhere(command))).toEqual([]);
     });
   },
 );

@@ -39,7 +39,7 @@ afterAll(() => rm(directory, { recursive: true, force: true }));
 /** Extracts the code blocks whose first line is a comment with a file name. */
 async function examples() {
   const read = (guide: string) => readFile(join(ROOT, "docs/how-to", guide), "utf8");
-  const text = (await read("testing.md")) + (await read("placement-schemes.md"));
+  const text = (await read("testing.md")) + (await read("benchmarks.md"));
   return [...text.matchAll(/^```[jt]s\n\/\/ (\S+)\n(.*?)^```$/gms)] as unknown as [
     string,
     string,

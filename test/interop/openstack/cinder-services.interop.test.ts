@@ -2,7 +2,7 @@
  * Runs Tempest's volume tests with Glance and cinder-backup, and follows a disk's data through
  * images, backups and a migration. Run it with `.ci/run cinder`.
  *
- * The settings come from docs/how-to/clouds.md and openstack.md, and Tempest's expected results from
+ * The settings come from docs/how-to/clouds.md, and Tempest's expected results from
  * docs/reference/support.md.
  */
 import { execFile } from "node:child_process";

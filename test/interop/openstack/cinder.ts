@@ -1,5 +1,4 @@
 /** Real Cinder services on SQLite with Kelp's driver, and a client for their API. */
-import { readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { expect } from "vitest";
@@ -7,12 +6,13 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { Daemon } from "../../harness/cluster/daemon.ts";
 import { type WaitOptions, waitFor } from "../../harness/cluster/wait.ts";
 import { freePorts } from "../../harness/free-ports.ts";
+import { readHowTo } from "../../harness/guides.ts";
 import { formatIni, type Ini, parseIni } from "../../harness/ini.ts";
 import type { LinuxGuest } from "../vm/linux-guest.ts";
 import type { Keystone } from "./keystone.ts";
 import { RELEASE_PYTHON } from "./release.ts";
 
-const GUIDE = readFileSync("docs/how-to/clouds.md", "utf8");
+const GUIDE = readHowTo("clouds", "Store Cinder volumes");
 const BACKENDS = ["kelp", "kelp2"];
 const MICROVERSION = "3.70";
 const TIMEOUT_MS = 180_000;

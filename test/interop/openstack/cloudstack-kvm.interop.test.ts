@@ -108,7 +108,7 @@ describe.skipIf(isMissing)("CloudStack (needs KELP_CLOUDSTACK and KELP_CLOUDSTAC
   });
 });
 
-/** Follows docs/how-to/clouds.md and cloudstack.md. Everything stops at the end of the test. */
+/** Follows docs/how-to/clouds.md. Everything stops at the end of the test. */
 async function startCloud() {
   const site = new Site();
   const api = await logIn("admin", "password");

@@ -1,9 +1,6 @@
 /** Reads the settings for Glance and for Cinder's backups from docs/how-to/clouds.md. */
-import { readFileSync } from "node:fs";
-import { assertDefined } from "../../../cluster/base/assert.ts";
+import { readHowTo } from "../../harness/guides.ts";
 import { type Keystone, type KeystoneUser, PASSWORD } from "./keystone.ts";
-
-const GUIDE = readFileSync("docs/how-to/clouds.md", "utf8");
 
 /** A gateway, with credentials for S3 and for Swift. */
 export interface ObjectStore {
@@ -16,9 +13,7 @@ export interface ObjectStore {
 /** Returns the configuration files in a section of the guide, with real addresses and credentials. */
 export function readGuideFiles(heading: string, store: ObjectStore): string[] {
   const { endpoint, keys, keystone, user } = store;
-  const [, section] = GUIDE.split(`\n## ${heading}\n`);
-  const [text = ""] = assertDefined(section, heading).split("\n## ");
-  const blocks = text.split("```ini\n").slice(1);
+  const blocks = readHowTo("clouds", heading).split("```ini\n").slice(1);
   return blocks.map((block) =>
     block
       .slice(0, block.indexOf("```"))

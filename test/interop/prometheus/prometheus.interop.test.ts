@@ -47,12 +47,16 @@ interopTool(PROMTOOL)("the alert rules", () => {
   });
 
   test("link to existing runbook sections", () => {
-    const headings = findAll(read("docs/how-to/troubleshooting.md"), /^### (.+)$/gm);
-    const anchors = headings.map((heading) => heading.toLowerCase().replaceAll(" ", "-"));
-    const links = findAll(rules, /runbook: docs\/how-to\/troubleshooting\.md#(.+)/g);
-    // docs.test.ts checks that every health code has a section.
-    expect(links.filter((link) => !anchors.includes(link))).toEqual([
-      "{{ $labels.code | toLower }}",
+    const sections = ["docs/how-to/troubleshooting.md", "docs/reference/health.md"].flatMap(
+      (page) =>
+        findAll(read(page), /^#+ (.+)$/gm).map(
+          (heading) => `${page}#${heading.toLowerCase().replaceAll(" ", "-")}`,
+        ),
+    );
+    const links = findAll(rules, /runbook: (.+)/g);
+    // health.md is generated, with a section for every health code.
+    expect(links.filter((link) => !sections.includes(link))).toEqual([
+      "docs/reference/health.md#{{ $labels.code | toLower }}",
     ]);
     expect(rules.split("runbook: ")).toHaveLength(rules.split("- alert: ").length);
   });

@@ -1,7 +1,7 @@
 /** Runs the AWS CLI commands of the how-to guides against real processes. */
-import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { signToken, startFakeIssuer } from "../../gateway/oidc/fake-issuer.ts";
+import { readHowTo } from "../../harness/guides.ts";
 import { interopTool } from "../../harness/interop.ts";
 import { S3Cluster } from "./s3-cluster.ts";
 
@@ -9,11 +9,9 @@ vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 });
 
 let cluster: S3Cluster;
 
-/** Runs `before`, then the guide's code blocks that use the AWS CLI, then `after`. */
-function followGuide(name: string, { before = "", after = "" }): Promise<string> {
-  const blocks = [
-    ...readFileSync(`docs/how-to/${name}.md`, "utf8").matchAll(/^```sh\n([^`]*)^```$/gm),
-  ]
+/** Runs `before`, then the code blocks of a section of buckets.md that use the AWS CLI, then `after`. */
+function followGuide(heading: string, { before = "", after = "" }): Promise<string> {
+  const blocks = [...readHowTo("buckets", heading).matchAll(/^```sh\n([^`]*)^```$/gm)]
     .map(([, code = ""]) => code)
     .filter((code) => code.startsWith("aws "));
   const script = blocks.join("").replaceAll(":9000", `:${new URL(cluster.endpoint).port}`);
@@ -27,7 +25,7 @@ interopTool({ command: "aws", debianPackage: "awscli" })("the guides", () => {
   afterAll(() => cluster?.close());
 
   test("object lock", async () => {
-    const output = await followGuide("object-lock", {
+    const output = await followGuide("Protect backups with object lock", {
       before: "cp tree/greeting.txt README.md",
       after: `version=$(aws s3api head-object --bucket backups --key readme --query VersionId --output text)
         aws s3api delete-object --bucket backups --key readme --version-id "$version" \\
@@ -58,7 +56,7 @@ interopTool({ command: "aws", debianPackage: "awscli" })("the guides", () => {
   });
 
   test("websites", async () => {
-    expect(await followGuide("websites", {})).toContain("<h1>Hello</h1>");
+    expect(await followGuide("Host a static website", {})).toContain("<h1>Hello</h1>");
   });
 
   test("a storage class stores stripes in its pool, whose deletion does not block collection", async () => {

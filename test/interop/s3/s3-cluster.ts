@@ -2,13 +2,13 @@
 
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { cp, mkdir, mkdtemp, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { TestCluster } from "../../harness/cluster/test-cluster.ts";
+import { readHowTo } from "../../harness/guides.ts";
 
 /** Debian's Python packages are installed for this interpreter, which may not be first in PATH. */
 export const PYTHON = "/usr/bin/python3";
@@ -108,8 +108,6 @@ async function makeSamples(folder: string): Promise<void> {
   await writeFile(join(tree, "with space", "naïve + 100%.txt"), "a name to be escaped\n");
 }
 
-const DOCUMENT = new URL("../../../docs/how-to/s3-clients.md", import.meta.url);
-
 interface S3Access {
   readonly port: string;
   readonly accessKey: string;
@@ -118,8 +116,7 @@ interface S3Access {
 
 /** Returns the first code block under the client's heading, with the real port and keys. */
 export function documentedSetup(client: string, access: S3Access): string {
-  const section = readFileSync(DOCUMENT, "utf8").split(`\n## ${client}\n`)[1];
-  const block = /^```\w+\n(.*?)^```$/ms.exec(assertDefined(section, `a section on ${client}`))?.[1];
+  const block = /^```\w+\n(.*?)^```$/ms.exec(readHowTo("s3-clients", client))?.[1];
   return assertDefined(block, `a block on ${client}`)
     .replaceAll(/\b9000\b/g, access.port)
     .replaceAll(/\bACCESS_KEY\b/g, access.accessKey)

@@ -1,6 +1,5 @@
 /** Follows docs/how-to/volumes.md with two libvirt daemons and a `kelp up` cluster. */
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
 import { symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -10,6 +9,7 @@ import { Daemon } from "../../harness/cluster/daemon.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { freePorts } from "../../harness/free-ports.ts";
+import { readHowTo } from "../../harness/guides.ts";
 import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { expectIntactFiles, startWriting, waitForFiles } from "./file-writer.ts";
@@ -22,7 +22,7 @@ const WAIT = { timeoutMs: GUEST_TIMEOUT_MS, intervalMs: 250 };
 
 /** Returns the guide's shell blocks in order, each with the heading of its section. */
 function readGuide(): { heading: string; script: string }[] {
-  const sections = readFileSync("docs/how-to/volumes.md", "utf8").split("\n## ");
+  const sections = readHowTo("volumes", "Run virtual machines on volumes").split("\n### ");
   return sections.flatMap((section) =>
     [...section.matchAll(/^```sh\n([^`]*)^```$/gm)].map(([, script = ""]) => ({
       heading: section.slice(0, section.indexOf("\n")),
@@ -141,7 +141,7 @@ describeWithGuest("the guide to virtual machines", () => {
       vm2.run(`until [ -e /dev/${name}2 ]; do sleep 0.1; done; blockdev --getro /dev/${name}`);
     expect(await readDisk("vdb")).toBe("1");
 
-    // "Use a server on another host", with a TLS server on loopback.
+    // The guide's setup for a server on another host, with a TLS server on loopback.
     const { url } = await startServer("kelp nbd run --listen 127.0.0.1:0 --tls");
     await shell(`kelp nbd credential host1 --out ${source.certificateDirectory}
       kelp volume grant template host1 --read-only

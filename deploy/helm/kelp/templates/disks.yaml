@@ -17,7 +17,7 @@
 {{- end }}
 {{- /* The default class can become Kelp's own at any time, and would apply to the next claim. */}}
 {{- if and $.Values.csi.enabled (not $storage.disks) (has $storage.className (list "" (print $name "-block") (print $name "-shared"))) }}
-{{- fail (printf "with csi.enabled, %s must name storage that Kelp does not provide; see \"Provide volumes to pods\" in docs/how-to/kubernetes.md" $key) }}
+{{- fail (printf "with csi.enabled, %s must name storage that Kelp does not provide; see \"If Kelp runs in Kubernetes\" in docs/how-to/kubernetes.md" $key) }}
 {{- end }}
 {{- if and $storage.disks (eq $component "monitor") (ne (len $storage.disks) (int $.Values.monitor.replicas)) }}
 {{- fail (printf "monitor.storage.disks needs %d entries, one for each monitor" (int $.Values.monitor.replicas)) }}

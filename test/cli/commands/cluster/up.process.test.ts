@@ -20,6 +20,7 @@ import { fetchBounded } from "../../../../cluster/net/bounded-fetch.ts";
 import { REAL_MACHINE } from "../../../../cluster/runtime/real-machine.ts";
 import { signingClient } from "../../../admin/api/api-client.ts";
 import { spawnKelp } from "../../../harness/cluster/daemon.ts";
+import { listShellCommands } from "../../../harness/guides.ts";
 import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
 import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
@@ -222,3 +223,38 @@ test("a plain dashboard port also serves HTTPS under the name of the chart's Ser
   }
   await up.kill("SIGINT");
 }, 120_000);
+
+test("the README's quick start works", async () => {
+  const readme = await readFile("README.md", "utf8");
+  const section = readme.split(/^## /m).find((text) => text.startsWith("Quick start"));
+  const [start, ...commands] = listShellCommands(assertDefined(section, "the quick start"));
+  const shell = async (line: string) => {
+    // If npx did not find the command in this clone, it would download an unrelated package.
+    const script = `npx() { shift; "$NODE" "$KELP" "$@"; }\n${line}`;
+    const env = { ...process.env, NODE: process.execPath, KELP: KELP_SCRIPT, KELP_DIR: directory };
+    return (await promisify(execFile)("sh", ["-ec", script], { env })).stdout;
+  };
+  // .ci/run has run `npm ci`.
+  expect(start).toBe("npm ci && npm start");
+  const { s3 }: ConnectionInfo = JSON.parse(
+    await shell("npm start --silent -- --detach --json --port 0"),
+  );
+  try {
+    const downloads: string[] = [];
+    for (const command of commands) {
+      if (command === "npx kelp watch") {
+        const watch = spawnKelp(["watch", "--dir", directory]);
+        const isHealed = () => watch.stdout.includes("HEALTH_OK; OSDs: 3 of 4 up, 3 in");
+        await watch
+          .until("the cluster has healed", isHealed, { timeoutMs: 180_000 })
+          .finally(() => watch.kill("SIGINT"));
+        continue;
+      }
+      const output = await shell(command.replace("http://127.0.0.1:9000", s3.endpoint));
+      if (command.startsWith("curl http")) downloads.push(output);
+    }
+    expect(downloads).toEqual([readme, readme]);
+  } finally {
+    await shell("npx kelp down");
+  }
+});

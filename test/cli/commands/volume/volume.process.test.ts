@@ -9,6 +9,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { EXIT_CODE } from "../../../../cli/args/errors.ts";
 import { withVolumes } from "../../../../cli/commands/volume/session.ts";
 import { type Daemon, spawnKelp } from "../../../harness/cluster/daemon.ts";
+import { readHowTo } from "../../../harness/guides.ts";
 import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
 import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
@@ -58,7 +59,7 @@ test("a rejected command creates no pool", async () => {
 });
 
 test("the commands in docs/how-to/volumes.md work", async () => {
-  const guide = readFileSync("docs/how-to/volumes.md", "utf8");
+  const guide = readHowTo("volumes", "Manage volumes");
   const blocks = [...guide.matchAll(/^```sh\n([^`]*)```$/gm)].map(([, code]) => code);
   const prelude = `kelp() { "${process.execPath}" "${KELP_SCRIPT}" "$@"; }\n`;
   const args = ["-e", "-o", "pipefail", "-c", prelude + blocks.join("")];
