@@ -388,9 +388,9 @@ describe("the repository", () => {
     expect(tree.get(".dockerignore")?.split("\n")).toEqual(expect.arrayContaining([...patterns]));
   });
 
-  test("does not pin a package registry", () => {
-    expect(tree.get("package-lock.json")).not.toContain('"resolved"');
-    expect(tree.get(".npmrc")).not.toMatch(/registry\s*=/);
+  test.each(["", "deploy/site/"])("does not pin a package registry in ./%s", (folder) => {
+    expect(tree.get(`${folder}package-lock.json`)).not.toContain('"resolved"');
+    expect(tree.get(`${folder}.npmrc`)).not.toMatch(/registry\s*=/);
   });
 });
 

@@ -18,6 +18,9 @@ const SOURCE_FOLDERS =
     " ",
   );
 
+/** What `npm run site` installs, and the temporary files of its generator. */
+const SITE_BUILD_FILES = /^deploy\/site\/(?:node_modules|\.vitepress\/(?:\.temp|cache))\//;
+
 export function readTree(): Tree {
   const entries = [
     ...readdirSync(".", { withFileTypes: true }),
@@ -27,7 +30,8 @@ export function readTree(): Tree {
   ];
   const paths = entries
     .filter((entry) => entry.isFile())
-    .map((entry) => posix.join(entry.parentPath, entry.name));
+    .map((entry) => posix.join(entry.parentPath, entry.name))
+    .filter((path) => !SITE_BUILD_FILES.test(path));
   return new Map(paths.map((path) => [path, readFileSync(path, "utf8")]));
 }
 
@@ -150,13 +154,17 @@ export function findBrokenLinks(tree: Tree): string[] {
 }
 
 /** Returns the anchors that GitHub generates for a document's headings. */
-function listAnchors(markdown: string): string[] {
+export function listAnchors(markdown: string): string[] {
   return [...stripCodeBlocks(markdown).matchAll(/^#+ +(.*)$/gm)].map(([, heading = ""]) =>
-    heading
-      .toLowerCase()
-      .replaceAll(/[^\p{L}\p{N}_ -]/gu, "")
-      .replaceAll(" ", "-"),
+    toAnchor(heading),
   );
+}
+
+export function toAnchor(heading: string): string {
+  return heading
+    .toLowerCase()
+    .replaceAll(/[^\p{L}\p{N}_ -]/gu, "")
+    .replaceAll(" ", "-");
 }
 
 function stripCodeBlocks(markdown: string): string {
