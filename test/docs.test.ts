@@ -94,8 +94,8 @@ test("the generated references are up to date (npm run docs)", async () => {
   );
 });
 
-test("all guides together have at most 45,000 words", () => {
-  expect(readGuides().join("\n").match(/\S+/g)?.length).toBeLessThanOrEqual(45_000);
+test("all guides together have at most 28,000 words", () => {
+  expect(readGuides().join("\n").match(/\S+/g)?.length).toBeLessThanOrEqual(28_000);
 });
 
 test("each page of the owner's manual links to the next in the table of contents", () => {
