@@ -4,7 +4,8 @@
  * docs/reference/benchmarks.md; BENCH_PARTS=s3,zookeeper,crushtool selects the parts.
  */
 import { execFileSync } from "node:child_process";
-import { readFile, writeFile } from "node:fs/promises";
+import { mkdtempDisposable, readFile, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import { selectCluster } from "../load/cluster-kinds.ts";
@@ -14,7 +15,7 @@ import { createCluster } from "../placement/cluster.ts";
 import { compareWithCrushtool } from "../placement/crushtool.ts";
 import type { KelpTimings, TimingSummary } from "../placement/report.ts";
 import { buildMap, RULE_ID } from "../placement/topology.ts";
-import { CHART_FILE, drawS3Chart, formatS3Section, selectPublished } from "../s3/report.ts";
+import { drawS3Charts, formatS3Section, PUBLISHED_SIDES } from "../s3/report.ts";
 import { WORKLOADS } from "../s3/workloads.ts";
 import {
   type Bench,
@@ -28,7 +29,7 @@ import { debianVersion } from "../support/debian.ts";
 import { replaceSection } from "../support/markdown.ts";
 import { machineLine, thisMachine } from "../support/report.ts";
 import { compareWithZooKeeper } from "./paxos.ts";
-import { listMissingSides, measureS3, toMeasurements } from "./s3.ts";
+import { listMissingSides, measureS3, selectWorkloads, toMeasurements } from "./s3.ts";
 
 const { BENCH_PARTS, KELP_LONG } = process.env;
 const DOCUMENT = "docs/reference/benchmarks.md";
@@ -51,18 +52,18 @@ interface DebianPeer {
 const PARTS: Readonly<Record<string, Part>> = {
   s3: {
     isAvailable: () => true,
-    listMissing: listMissingSides,
+    listMissing: () => listMissingSides(isS3Published() ? PUBLISHED_SIDES : undefined),
     async run(scale, progress) {
-      const results = await measureS3(scale, progress);
-      const published = selectPublished(results);
-      const isComplete = published.workloads.length === Object.keys(WORKLOADS).length;
-      const { name } = selectCluster();
-      if (scale === "full" && isComplete && isHostsProfile() && name === "replicated") {
-        await writeFile(join(dirname(DOCUMENT), CHART_FILE), drawS3Chart(published));
+      if (!isS3Published()) return toMeasurements(await measureS3(scale, progress));
+      await using directory = await mkdtempDisposable(join(tmpdir(), "kelp-disk-"));
+      const results = await measureS3(scale, progress, PUBLISHED_SIDES, directory.path);
+      if (scale === "full") {
+        for (const [file, chart] of drawS3Charts(results))
+          await writeFile(join(dirname(DOCUMENT), file), chart);
         const node = findNode(KELP_SCRIPT);
         const version = execFileSync(node, ["-p", "process.versions.node"], { encoding: "utf8" });
         const note = `Kelp's daemons ran on Node ${version.trim()}.`;
-        await writeSection("S3", `${note}\n\n${formatS3Section(published)}`);
+        await writeSection("S3", `${note}\n\n${formatS3Section(results)}`);
       }
       return toMeasurements(results);
     },
@@ -111,6 +112,12 @@ export const peersBench: Bench = {
     return measurements;
   },
 };
+
+function isS3Published(): boolean {
+  const selected = selectWorkloads();
+  const isComplete = Object.values(WORKLOADS).every((workload) => selected.includes(workload));
+  return isComplete && isHostsProfile() && selectCluster().name === "replicated";
+}
 
 function createDebianPart({ title, packages, setUp, compare }: DebianPeer): Part {
   const isAvailable = () => packages.every(debianVersion);

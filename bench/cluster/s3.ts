@@ -31,14 +31,15 @@ export const s3Bench: Bench = {
     toMeasurements(await measureS3(scale, progress, selectDefaults())),
 };
 
-/** Without BENCH_SIDES, measures `defaultSides`, or else every side that is installed. */
-export async function measureS3(scale: Scale, progress: Progress, defaultSides?: string) {
+/** Without BENCH_SIDES, measures `defaultSides`, or else every installed side except Kelp 2+2. */
+export async function measureS3(
+  scale: Scale,
+  progress: Progress,
+  defaultSides?: string,
+  diskDirectory?: string,
+) {
   const sides = selectSides(defaultSides).filter(isInstalled);
-  const defaults = { ...WORKLOADS, ...(isHostsProfile() && LINK_WORKLOADS) };
-  const { BENCH_WORKLOADS = Object.keys(defaults).join() } = process.env;
-  const cases = { ...defaults, ...VARIANTS };
-  const workloads = selectCases<TargetWorkload>(cases, BENCH_WORKLOADS, "BENCH_WORKLOADS");
-  const results = await measureSides(sides, workloads, scale, progress);
+  const results = await measureSides(sides, selectWorkloads(), scale, progress, diskDirectory);
   if (scale === "full") console.error(`\n${formatTargets(results)}`);
   if (results.failures.length === 0) return results;
   // The remaining figures of a long run are still useful, but a smoke test must fail.
@@ -48,16 +49,24 @@ export async function measureS3(scale: Scale, progress: Progress, defaultSides?:
   return results;
 }
 
+export function selectWorkloads(): TargetWorkload[] {
+  const defaults = { ...WORKLOADS, ...(isHostsProfile() && LINK_WORKLOADS) };
+  const { BENCH_WORKLOADS = Object.keys(defaults).join() } = process.env;
+  const cases = { ...defaults, ...VARIANTS };
+  return selectCases<TargetWorkload>(cases, BENCH_WORKLOADS, "BENCH_WORKLOADS");
+}
+
 export function listMissingSides(defaultSides?: string): string[] {
   const missing = selectSides(defaultSides).filter((side) => !isInstalled(side));
   return missing.map(({ title, program }) => `${title}; ${program?.hint}`);
 }
 
 function selectSides(defaultSides: string | undefined): Side[] {
-  const { BENCH_SIDES } = process.env;
-  const { local: _, ...distinct } = SIDES;
-  const sides = isHostsProfile() ? SIDES : distinct;
-  return selectCases<Side>(sides, BENCH_SIDES ?? defaultSides, "BENCH_SIDES");
+  const { local: _, kelp4, ...common } = SIDES;
+  const { BENCH_SIDES = defaultSides } = process.env;
+  if (!isHostsProfile()) return selectCases<Side>(common, BENCH_SIDES, "BENCH_SIDES");
+  if (BENCH_SIDES === undefined) return Object.values(SIDES).filter((side) => side !== kelp4);
+  return selectCases<Side>(SIDES, BENCH_SIDES, "BENCH_SIDES");
 }
 
 export function toMeasurements({ workloads }: S3Results): Measurement[] {

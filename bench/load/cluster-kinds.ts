@@ -5,7 +5,7 @@ import { selectCases } from "../support/bench.ts";
 import { findNode } from "./local-kelp.ts";
 import { isHostsProfile } from "./site.ts";
 
-interface ClusterKind {
+export interface ClusterKind {
   /** Each host has one OSD. Absent if the cluster is a single process. */
   readonly hostCount?: number;
   /** Further options of `kelp up` or `kelp bootstrap`. */
@@ -14,10 +14,11 @@ interface ClusterKind {
 }
 
 const REPLICATED: ClusterKind = { hostCount: 3, options: [] };
+export const ERASURE: ClusterKind = { hostCount: 4, options: ["--erasure=2+2"] };
 
 const CLUSTERS: Record<string, ClusterKind> = {
   replicated: REPLICATED,
-  erasure: { hostCount: 4, options: ["--erasure=2+2"] },
+  erasure: ERASURE,
   single: { options: ["--single"] },
   "hard-disk": { ...REPLICATED, hasSlowDisks: true },
 };

@@ -5,7 +5,7 @@ import { shellQuote } from "../../cluster/base/format.ts";
 import type { Machine } from "../../test/agent/host/machine.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { DiskModel } from "../disk/disk-model.ts";
-import { selectCluster } from "./cluster-kinds.ts";
+import { type ClusterKind, selectCluster } from "./cluster-kinds.ts";
 import { findNode } from "./local-kelp.ts";
 import { Site } from "./site.ts";
 
@@ -21,10 +21,13 @@ export interface JoinedKelp {
   readonly info: ConnectionInfo;
 }
 
-/** Runs the build that `script` belongs to, as the kind of cluster in BENCH_CLUSTER. */
-export function startJoinedKelp(script: string): Promise<JoinedKelp> {
+/** Runs the build that `script` belongs to, by default as the kind of cluster in BENCH_CLUSTER. */
+export function startJoinedKelp(
+  script: string,
+  kind: ClusterKind = selectCluster(),
+): Promise<JoinedKelp> {
   const node = findNode(script);
-  const { hostCount, options, hasSlowDisks } = selectCluster();
+  const { hostCount, options, hasSlowDisks } = kind;
   if (hostCount === undefined) throw new Error("BENCH_CLUSTER=single needs BENCH_PROFILE=local");
   return Site.start(hostCount, async (site) => {
     const disks = site.machines.map((_, index) => `/mnt/disk${index + 1}`);

@@ -1,5 +1,6 @@
-/** Renders the results of the S3 comparison as Markdown tables and an SVG chart. */
+/** Renders the results of the S3 comparison as Markdown tables and SVG charts. */
 
+import { ratesOf } from "../load/turns.ts";
 import { figure } from "../placement/figure.ts";
 import { median, spread } from "../placement/statistics.ts";
 import { workloadName } from "../s3-load/load-generator.ts";
@@ -16,28 +17,56 @@ import { SIDES, type Side } from "./sides.ts";
 import { compareWithTargets, evaluateTarget } from "./targets.ts";
 import { WORKLOADS, workloadTitle } from "./workloads.ts";
 
-export const CHART_FILE = "benchmarks-s3.svg";
-
 type Field = Exclude<keyof Round, "sentPerByte">;
 
-const isServer = (side: Side): boolean => side !== SIDES.baseline;
+/** Systems of equal redundancy. A table or chart never mixes two groups. */
+interface Group {
+  readonly title: string;
+  readonly note: string;
+  readonly chartFile: string;
+  /** Bytes stored per byte of a large object. */
+  readonly redundancy: number;
+  readonly sideNames: readonly (keyof typeof SIDES)[];
+}
 
-/** The baseline, the variants and the limited links are for developers, so they are not published. */
-export function selectPublished({ sides, workloads, failures }: S3Results): S3Results {
+const GROUPS: readonly Group[] = [
+  {
+    title: "Three copies",
+    note:
+      "**Only Kelp uses TLS and a network namespace per host.** The others use plain HTTP on loopback, which costs less,\n" +
+      "so compare them with `kelp up`. The durability guarantees differ too.",
+    chartFile: "benchmarks-s3.svg",
+    redundancy: 3,
+    sideNames: ["kelp", "local", "rgw", "garage", "seaweedfs"],
+  },
+  {
+    title: "Erasure code 2+2",
+    note: "Both systems use TLS and a network namespace per host.",
+    chartFile: "benchmarks-s3-erasure.svg",
+    redundancy: 2,
+    sideNames: ["kelp4", "minio4"],
+  },
+];
+
+/** The default of BENCH_SIDES in a run that publishes. The baseline appears only in the terminal. */
+export const PUBLISHED_SIDES = [...GROUPS.flatMap(({ sideNames }) => sideNames), "baseline"].join();
+
+/** The variants and the limited links are for developers, so they are not published. */
+function selectGroup({ sides, workloads, failures }: S3Results, { sideNames }: Group): S3Results {
+  const members = sideNames.map((name): Side => SIDES[name]);
   return {
-    sides: sides.filter(isServer),
+    sides: members.filter((side) => sides.includes(side)),
     workloads: workloads
       .filter(({ workload }) => workload.variant === undefined && workload.links === undefined)
-      .map(({ workload, rounds }) => ({
-        workload,
-        rounds: new Map([...rounds].filter(([side]) => isServer(side))),
+      .map((measured) => ({
+        ...measured,
+        rounds: new Map([...measured.rounds].filter(([side]) => members.includes(side))),
       })),
     failures,
   };
 }
 
 export function formatS3Section(results: S3Results): string {
-  const { sides, failures } = results;
   const { roundCount, roundMs, warmUpFactor, peerWarmUpFactor } = SIZES.full;
   const [small, medium, large] = (["put-4k", "put-64k", "put-4m"] as const).map((name) =>
     figure(WORKLOADS[name].warmUpCount * warmUpFactor),
@@ -46,39 +75,52 @@ export function formatS3Section(results: S3Results): string {
     peerWarmUpFactor === warmUpFactor
       ? ""
       : ` The other systems have no JIT compiler, and got ${Math.round((100 * peerWarmUpFactor) / warmUpFactor)} % as many.`;
-  const absent = Object.values(SIDES).filter((side) => isServer(side) && !sides.includes(side));
+  const absent = GROUPS.flatMap(({ sideNames }) => sideNames.map((name) => SIDES[name])).filter(
+    (side) => !results.sides.includes(side),
+  );
   const notes = [
     ...absent.map(({ title }) => `${title} was not measured.`),
-    ...failures.map((failure) => `Failed: ${failure.split("\n")[0]}`),
+    ...results.failures.map((failure) => `Failed: ${failure.split("\n")[0]}`),
   ];
-  const setUps = sides.map(({ title, program, setUp }) => [
-    [title, program?.findVersion()].filter(Boolean).join(" "),
-    setUp,
-  ]);
-  const withSpread = (values: number[]) =>
-    `${figure(median(values))} (${spread(values).map(figure).join("–")})`;
   return [
-    `![Requests per second for each workload and system](${CHART_FILE})`,
     `Each workload began with a warm-up of ${small} requests of 4 KiB, ${medium} of 64 KiB, or ${large} large ones or listings.${peerNote}`,
     `Each system then ran ${roundCount} rounds of ${roundMs / 1_000} s, or of ${MAX_TURN_MIB} MiB of uploads if that took less time. ` +
       "Concurrency is 16, except 4 for 4 MiB objects\nand 1 for listings. " +
-      `Reads are verified, and served from memory, since they cover at most ${HOSTS_WORKING_SET_MIB} MiB.`,
-    "**Only Kelp and the MinIO cluster use TLS and a network namespace per host.** The others use plain HTTP on loopback, which costs less,\n" +
-      "so compare them with `kelp up`. The durability guarantees differ too:",
-    markdownTable(["System", "Setup"], setUps),
+      `Reads are verified, and served from memory, since they cover at most ${HOSTS_WORKING_SET_MIB} MiB.\n` +
+      "CPU time is summed over all daemons, and includes their background work after each round.",
+    "**All hosts share one disk,** so it receives every copy or fragment of an upload. The rate written to the disk is the upload rate\n" +
+      "times the redundancy, and excludes journals and metadata. The disk alone was measured in the same rounds, with four writers that\n" +
+      "each append 4 MiB at a time to a file, using synced direct I/O.",
     ...(notes.length === 0 ? [] : [notes.map((note) => `- ${note}`).join("\n")]),
-    "### Requests per second",
-    formatField(results, "perSecond", withSpread),
-    "### 99th percentile latency in ms",
-    formatField(results, "p99Ms"),
-    "### CPU time per request in ms",
-    "Summed over all daemons, including their background work after each round.",
-    formatField(results, "cpuMs"),
+    ...GROUPS.flatMap((group) => formatGroup(selectGroup(results, group), group)),
   ].join("\n\n");
+}
+
+function formatGroup(results: S3Results, { title, note, chartFile, redundancy }: Group): string[] {
+  if (results.sides.length === 0) return [];
+  const setUps = results.sides.map(({ title, program, setUp }) => [
+    [title, program?.findVersion()].filter(Boolean).join(" "),
+    setUp,
+  ]);
+  return [
+    `### ${title}`,
+    `![Requests per second for each workload and system](${chartFile})`,
+    note,
+    markdownTable(["System", "Setup"], setUps),
+    formatField(results, "Requests per second", "perSecond", formatWithSpread),
+    ...formatDiskRates(results, redundancy),
+    formatField(results, "99th percentile latency in ms", "p99Ms"),
+    formatField(results, "CPU time per request in ms", "cpuMs"),
+  ];
+}
+
+function formatWithSpread(values: readonly number[]): string {
+  return `${figure(median(values))} (${spread(values).map(figure).join("–")})`;
 }
 
 function formatField(
   { sides, workloads }: S3Results,
+  caption: string,
   field: Field,
   format = (values: number[]) => figure(median(values)),
 ): string {
@@ -89,7 +131,26 @@ function formatField(
       return values === undefined ? "–" : format(values);
     }),
   ]);
-  return markdownTable(["", ...sides.map(({ title }) => title)], rows, "right");
+  return markdownTable([caption, ...sides.map(({ title }) => title)], rows, "right");
+}
+
+/** Returns a table for each workload in which the disk was measured. */
+function formatDiskRates({ sides, workloads }: S3Results, redundancy: number): string[] {
+  return workloads.flatMap(({ workload, rounds, diskRates }) => {
+    if (diskRates === undefined) return [];
+    const toMiB = (perSecond: number) => (perSecond * workload.size) / (1 << 20);
+    const formatSides = (factor: number) =>
+      sides.map((side) =>
+        rounds.has(side) ? figure(factor * toMiB(median(ratesOf(rounds.get(side))))) : "–",
+      );
+    const titles = sides.map(({ title }) => title);
+    const rows = [
+      ["Uploaded", ...formatSides(1), "–"],
+      ["Written to the disk", ...formatSides(redundancy), formatWithSpread(diskRates.map(toMiB))],
+    ];
+    const caption = `${workloadName(workload)} in MiB/s`;
+    return markdownTable([caption, ...titles, "The disk alone"], rows, "right");
+  });
 }
 
 /** Has one row per workload, with the rate and CPU time of each side. */
@@ -115,8 +176,13 @@ export function formatTargets({ sides, workloads }: S3Results): string {
 const COLORS = { kelp: "#1a7f5a", peer: "#4c72b0", reference: "#a9bcdb" };
 const PANEL = { width: 400, labelWidth: 90, barWidth: 240, rowHeight: 17, columns: 2 };
 
+/** Returns the chart of each group, by its file name. */
+export function drawS3Charts(results: S3Results): Map<string, string> {
+  return new Map(GROUPS.map((group) => [group.chartFile, drawChart(selectGroup(results, group))]));
+}
+
 /** Draws one bar chart per workload, each with its own scale. */
-export function drawS3Chart({ sides, workloads }: S3Results): string {
+function drawChart({ sides, workloads }: S3Results): string {
   const panelHeight = (sides.length + 2) * PANEL.rowHeight;
   const width = PANEL.columns * PANEL.width;
   const height = Math.ceil(workloads.length / PANEL.columns) * panelHeight + PANEL.rowHeight;

@@ -8,14 +8,20 @@ import { orderTurns, settle, type Turn } from "../load/turns.ts";
 import { S3RequestError } from "../s3-load/connection.ts";
 import { LoadGenerator, type Workload, workloadName } from "../s3-load/load-generator.ts";
 import type { Progress, Scale } from "../support/bench.ts";
+import { measureDiskRate } from "./disk-rate.ts";
 import { SIDES, type Side } from "./sides.ts";
 import { type TargetWorkload, WORKLOADS, workloadTitle } from "./workloads.ts";
 
-const { BENCH_SECONDS = 2, BENCH_WARM_UP = 1, BENCH_PEER_WARM_UP = BENCH_WARM_UP } = process.env;
+const {
+  BENCH_ROUNDS = 5,
+  BENCH_SECONDS = 2,
+  BENCH_WARM_UP = 1,
+  BENCH_PEER_WARM_UP = BENCH_WARM_UP,
+} = process.env;
 
 export const SIZES = {
   full: {
-    roundCount: 5,
+    roundCount: Number(BENCH_ROUNDS),
     roundMs: 1_000 * Number(BENCH_SECONDS),
     warmUpFactor: Number(BENCH_WARM_UP),
     peerWarmUpFactor: Number(BENCH_PEER_WARM_UP),
@@ -39,6 +45,9 @@ export const SIZES = {
 /** Bounds disk use by ending a turn early. Deleting the objects would cause background work. */
 export const MAX_TURN_MIB = 160;
 
+/** A turn of the disk writes as much as that of a side with three copies. */
+const MAX_DISK_TURN_BYTES = (3 * MAX_TURN_MIB) << 20;
+
 /** With fewer large objects, the share whose primary is on the gateway's host varies too much. */
 export const HOSTS_WORKING_SET_MIB = 256;
 
@@ -52,6 +61,8 @@ export interface WorkloadRounds {
   readonly workload: TargetWorkload;
   /** Has no entry for a side that failed or does not support the workload. */
   readonly rounds: ReadonlyMap<Side, readonly Round[]>;
+  /** The disk's own writes per second in each round, if it was measured. */
+  readonly diskRates?: readonly number[];
 }
 
 export interface S3Results {
@@ -62,12 +73,16 @@ export interface S3Results {
   readonly failures: readonly string[];
 }
 
-/** The failure of one side is recorded, and the others are still measured. */
+/**
+ * The failure of one side is recorded, and the others are still measured. With `diskDirectory`, the
+ * disk takes a turn in each round of the 4 MiB PUTs, and leaves its files there.
+ */
 export async function measureSides(
   sides: readonly Side[],
   workloads: readonly TargetWorkload[],
   scale: Scale,
   progress: Progress,
+  diskDirectory?: string,
 ): Promise<S3Results> {
   const running: RunningSide[] = [];
   const failures: string[] = [];
@@ -81,8 +96,8 @@ export async function measureSides(
     }
     const measured: WorkloadRounds[] = [];
     for (const workload of workloads) {
-      const rounds = await measureWorkload(running, workload, scale, progress, failures);
-      measured.push({ workload, rounds });
+      const directory = workload === WORKLOADS["put-4m"] ? diskDirectory : undefined;
+      measured.push(await measureWorkload(running, workload, scale, progress, failures, directory));
     }
     return { sides: running.map(({ side }) => side), workloads: measured, failures };
   } finally {
@@ -96,11 +111,14 @@ async function measureWorkload(
   scale: Scale,
   progress: Progress,
   failures: string[],
-): Promise<Map<Side, Round[]>> {
+  diskDirectory: string | undefined,
+): Promise<WorkloadRounds> {
+  const { roundCount, roundMs } = SIZES[scale];
   const name = workloadTitle(workload);
   const supported = running.filter((each) => supports(each, workload));
   const rounds = new Map(supported.map(({ side }): [Side, Round[]] => [side, []]));
-  for (let round = 0; round <= SIZES[scale].roundCount; round++) {
+  const diskRates: number[] = [];
+  for (let round = 0; round <= roundCount; round++) {
     for (const turn of orderTurns(supported, round)) {
       const { side } = turn;
       if (!rounds.has(side)) continue;
@@ -114,8 +132,12 @@ async function measureWorkload(
         rounds.delete(side);
       }
     }
+    if (diskDirectory === undefined || round === 0) continue;
+    progress(`${name}, round ${round}: the disk`);
+    const maxCount = MAX_DISK_TURN_BYTES / workload.size;
+    diskRates.push(await measureDiskRate(diskDirectory, workload, roundMs, maxCount));
   }
-  return rounds;
+  return { workload, rounds, ...(diskRates.length > 0 && { diskRates }) };
 }
 
 function supports({ side: { kind }, server }: RunningSide, workload: TargetWorkload): boolean {

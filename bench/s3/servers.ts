@@ -10,7 +10,7 @@ import { Daemon } from "../../test/harness/cluster/daemon.ts";
 import { freePorts } from "../../test/harness/free-ports.ts";
 import { createThirdPartyCa } from "../../test/harness/third-party-ca.ts";
 import { DiskModel } from "../disk/disk-model.ts";
-import { selectCluster } from "../load/cluster-kinds.ts";
+import { type ClusterKind, selectCluster } from "../load/cluster-kinds.ts";
 import { startJoinedKelp } from "../load/joined-kelp.ts";
 import { findNode } from "../load/local-kelp.ts";
 import { processesWith } from "../load/processes.ts";
@@ -103,8 +103,12 @@ async function waitForHttp(daemon: Daemon, url: string): Promise<void> {
 
 /** Runs the build that `script` belongs to, so each build uses its own defaults. */
 export async function startKelpBuild(script: string): Promise<S3Server> {
-  if (!isHostsProfile()) return await startLocalBuild(script);
-  const { site, first, info } = await startJoinedKelp(script);
+  return await (isHostsProfile() ? startJoinedBuild(script) : startLocalBuild(script));
+}
+
+/** Runs `kelp bootstrap` and `kelp join`. */
+export async function startJoinedBuild(script: string, kind?: ClusterKind): Promise<S3Server> {
+  const { site, first, info } = await startJoinedKelp(script, kind);
   return await describeSite(site, first.pathOf(`${info.caFile}`), info.s3);
 }
 

@@ -3,11 +3,13 @@ import { spawnSync } from "node:child_process";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import { CephCluster } from "../load/ceph-cluster.ts";
+import { ERASURE } from "../load/cluster-kinds.ts";
 import { findBaselineScript } from "../load/local-kelp.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
 import { debianVersion } from "../support/debian.ts";
 import {
   startGarage,
+  startJoinedBuild,
   startKelpBuild,
   startLocalBuild,
   startMinio,
@@ -51,6 +53,14 @@ export const SIDES = {
     setUp: "A gateway, a monitor and 3 OSDs, without history. Responds after 3 copies are synced.",
     start: () => startLocalBuild(KELP_SCRIPT),
   },
+  kelp4: {
+    title: "Kelp 2+2",
+    kind: "kelp",
+    setUp:
+      "4 hosts from `kelp bootstrap --erasure 2+2` and `kelp join`, with TLS and 7 days of history. " +
+      "The bucket index keeps 3 copies, and **so do the 4 KiB objects**, which are stored in it.",
+    start: () => startJoinedBuild(KELP_SCRIPT, ERASURE),
+  },
   baseline: {
     title: "Baseline",
     kind: "kelp",
@@ -74,16 +84,14 @@ export const SIDES = {
   minio: {
     title: "MinIO",
     kind: "peer",
-    setUp:
-      "One process with 4 drives, so there is no network hop. Erasure code 2+2 stores 2 bytes " +
-      "per byte instead of 3. Default sync settings, and the slowest scanner.",
+    setUp: "One process with 2+2 on 4 drives, so there is no network between them.",
     program: MINIO,
     start: startMinio,
   },
   minio4: {
     title: "MinIO cluster",
     kind: "peer",
-    setUp: "4 hosts with TLS and one drive each, and otherwise the same settings.",
+    setUp: "4 hosts with TLS and one drive each. Default sync settings, and the slowest scanner.",
     program: MINIO,
     start: startMinioCluster,
   },
