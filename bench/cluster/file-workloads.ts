@@ -244,7 +244,7 @@ async function growImage(file: MountedFile, size: number): Promise<number> {
   return end;
 }
 
-/** The writes that Linux 6.1 sends for these programs. bench/README.md describes them. */
+/** The writes that Linux 6.1 sends for these programs. Lookups, reads and locks are omitted. */
 const PROGRAMS: Record<string, FileWorkload> = {
   cp: {
     title: "cp, MiB",

@@ -1,6 +1,6 @@
 /**
  * The time to rebuild a killed OSD and to fill a new one, idle and beside busy clients, in Kelp and
- * in Ceph. See bench/README.md for the method and the options.
+ * in Ceph. See bench/README.md for the method.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { findBaselineScript } from "../load/local-kelp.ts";
