@@ -173,6 +173,9 @@ class Keeper {
     // Let servers bind an address before it arrives, so that no connection is refused afterwards.
     await writeFile(`/proc/sys/net/ipv${version}/ip_nonlocal_bind`, "1").catch(logError);
     const args = ["--vrrp", "--dont-fork", "--dont-respawn", "--log-console", "--no-syslog"];
+    // From version 2.3 on, keepalived locks a PID file in /run for its BFD process, even with --vrrp.
+    // The keeper's user cannot create that file, and keepalived then reports that it already runs.
+    if (await supportsBfd()) args.push("--no_bfd");
     for (const option of ["pid", "vrrp_pid"]) {
       await rm(pathOf(option), { force: true });
       args.push(`--${option}=${pathOf(option)}`);
@@ -260,6 +263,13 @@ async function requireUsable(ips: readonly string[]): Promise<void> {
   // Refuse an IP that the host already has: as a backup, keepalived would remove it.
   const ip = ips.find(holdsIp);
   if (ip !== undefined) throw usageError(`${ip} is already in use on this host`);
+}
+
+/** A keepalived that was built without BFD rejects the options for it. */
+async function supportsBfd(): Promise<boolean> {
+  const options = { timeout: COMMAND_TIMEOUT_MS };
+  const { stderr } = await promisify(execFile)("keepalived", ["--version"], options);
+  return /^Config options:.* BFD\b/m.test(stderr);
 }
 
 /**
