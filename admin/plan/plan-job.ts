@@ -150,7 +150,7 @@ export class PlanJob implements Job {
     observation.nextSearchAtMs = clock.nowMs() + PAUSE_FACTOR * (clock.nowMs() - nowMs);
     if (observation.waitsFor !== undefined) return false;
     await context.execute({ type: "planStop", epoch: map.plan.epoch, state: "done" });
-    const text = `Objects and files have been converted to ${formatTarget(map)}.`;
+    const text = `Objects and files have been converted to ${formatTarget(map)}`;
     await announce(context.session.client, "capacity", text);
     return true;
   }
