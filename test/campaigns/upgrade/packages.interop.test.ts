@@ -17,6 +17,8 @@ import { buildPreviousDeb, hasPreviousCommit, PREVIOUS_COMMIT } from "./previous
 
 const TIMEOUT_MS = 45 * 60_000;
 const SNAPSHOT_WAIT_MS = 30_000;
+const CONVERSION_WAIT = { timeout: 900_000, interval: 5_000 };
+const DISKS_PER_HOST = 2;
 const INSTALL = "apt install ./kelp_*.deb";
 const RESTART = "kelp restart --rolling";
 const VAULT_KEYS = "--access-key VAULT --secret-key test-only";
@@ -85,7 +87,7 @@ async function restartService(server: Server): Promise<void> {
 async function upgradeHosts(site: Site, deb: string, whileRolledBack?: () => Promise<void>) {
   const [host1, host2, host3] = site.servers;
   const before = await readVersions(site);
-  const check = async (server: Server, upgradedOsds: string[]) => {
+  const check = async (server: Server, upgradedHosts: number) => {
     await finishStep(site, server, `the restart of ${server.name}`);
     // Only the supervisor may keep its release.
     const outdated = await server.run(`find /proc/[0-9]*/exe -lname '/usr/lib/kelp/*' \\
@@ -95,7 +97,7 @@ async function upgradeHosts(site: Site, deb: string, whileRolledBack?: () => Pro
     const { releases, features } = await readVersions(site);
     const changed = Object.keys(releases).filter((osd) => releases[osd] !== before.releases[osd]);
     expect({ changed: changed.sort(), features }).toEqual({
-      changed: upgradedOsds,
+      changed: Array.from({ length: upgradedHosts * DISKS_PER_HOST }, (_, id) => `osd.${id}`),
       features: before.features,
     });
   };
@@ -107,21 +109,21 @@ async function upgradeHosts(site: Site, deb: string, whileRolledBack?: () => Pro
     INSTALL,
     RESTART,
   );
-  await check(host1, ["osd.0"]);
+  await check(host1, 1);
   await site.follow(host2, INSTALL);
   await restartService(host2);
-  await check(host2, ["osd.0", "osd.1"]);
+  await check(host2, 2);
   await site.follow(host3, INSTALL);
   await restartService(host3);
-  await check(host3, ["osd.0", "osd.1", "osd.2"]);
+  await check(host3, 3);
 
   // host1 runs new daemons under an old supervisor. The rollback makes host3 do the reverse.
   await host3.run("echo 'APT::Get::Assume-Yes true;' > /etc/apt/apt.conf");
   await site.follow(host3, "apt install --allow-downgrades ./old/kelp_*.deb", RESTART);
-  await check(host3, ["osd.0", "osd.1"]);
+  await check(host3, 2);
   await whileRolledBack?.();
   await site.follow(host3, INSTALL, RESTART);
-  await check(host3, ["osd.0", "osd.1", "osd.2"]);
+  await check(host3, 3);
 }
 
 async function enableFeatures(site: Site): Promise<void> {
@@ -131,6 +133,20 @@ async function enableFeatures(site: Site): Promise<void> {
   for (const server of site.servers)
     await expect.poll(() => server.run("ss -Hltn sport = 443"), WAIT).not.toBe("");
   await finishStep(site, host1, "enabling the features");
+}
+
+/** Converts the objects and files, with their history, to the recommended erasure coding. */
+async function applyPlan(site: Site): Promise<void> {
+  const [host1] = site.servers;
+  const read = async (command: string) => JSON.parse(await host1.run(`kelp ${command} --json`));
+  const listReplicated = () => read("object ls gateway.data");
+  expect(await listReplicated()).not.toEqual([]);
+  await host1.run("kelp config set gateway gc-grace-period 30s");
+  expect(await read("plan --apply --yes")).toMatchObject({ conversion: { layout: "3+3" } });
+  await expect.poll(async () => (await read("status")).conversion, CONVERSION_WAIT).toBeUndefined();
+  expect((await read("map dump")).plan).toMatchObject({ state: "done" });
+  expect.soft(await listReplicated()).toEqual([]);
+  await finishStep(site, host1, "the conversion");
 }
 
 async function verifyBackups(site: Site): Promise<void> {
@@ -148,8 +164,14 @@ async function verifyBackups(site: Site): Promise<void> {
     .toEqual(expect.arrayContaining(["photos", "large", "disk", "web", "shared"]));
 }
 
-/** Fills a bucket, a volume and a file system, backs them up, and deletes their data. Returns the options that restore it. */
-async function createDeletedData(site: Site, guest: LinuxGuest): Promise<string[]> {
+/** The times at which the history and the backups have the deleted data. */
+interface RestoreTimes {
+  readonly history: string;
+  readonly backup: string;
+}
+
+/** Fills a bucket, a volume and a file system, backs them up, and deletes their data. */
+async function createDeletedData(site: Site, guest: LinuxGuest): Promise<RestoreTimes> {
   const [host1] = site.servers;
   // This period takes a snapshot every 11 seconds.
   await host1.run(
@@ -162,14 +184,14 @@ async function createDeletedData(site: Site, guest: LinuxGuest): Promise<string[
   await guest.run(`${mount(site, "archive")}; cp ${site.directory}/archive/* /mnt; sync`);
   await delay(SNAPSHOT_WAIT_MS);
   // No backup has the data yet, so a restore to this time must use the history.
-  const sources = [`--at ${new Date().toISOString()}`];
+  const history = new Date().toISOString();
   await vi.waitFor(() => host1.run("kelp backup run"), WAIT);
   // The remote dates objects to the second.
   await delay(2_000);
-  sources.push(`--at ${new Date().toISOString()} --from-backup`);
+  const backup = new Date().toISOString();
   await guest.run("rm /mnt/*; umount /mnt");
   await host1.run("kelp s3 rm -r s3://archive/ --yes; kelp volume rm archive --yes");
-  return sources;
+  return { history, backup };
 }
 
 function mount(site: Site, name: string): string {
@@ -181,9 +203,9 @@ async function restoreDeletedData(
   site: Site,
   guest: LinuxGuest,
   server: Server,
-  sources: string[],
+  { history, backup }: RestoreTimes,
 ) {
-  for (const source of sources) {
+  for (const source of [`--at ${history}`, `--at ${backup} --from-backup`]) {
     const copy = `copy-${randomUUID().slice(0, 8)}`;
     for (const scheme of ["s3://", "volume:", "fs:"])
       await server.run(`kelp restore ${scheme}archive --to ${scheme}${copy} ${source}`);
@@ -199,6 +221,17 @@ async function restoreDeletedData(
   }
 }
 
+/** Extracts the deleted data from the backups that the previous release made, and compares it. */
+async function extractDeletedData(site: Site, { backup }: RestoreTimes): Promise<void> {
+  const remote = `--from https://s3.example.com/backups ${VAULT_KEYS} --ca-file ca.pem`;
+  await site.servers[0].run(`
+    kelp backup extract ${remote} --backup-key backup.key --at ${backup} --to /root/extracted
+    diff -r archive /root/extracted/buckets/archive
+    diff -r archive /root/extracted/fs/archive
+    cmp archive/9M /root/extracted/volumes/archive.img`);
+  site.log("extracted the deleted data");
+}
+
 async function verifyData(site: Site): Promise<void> {
   const [host1, , host3] = site.servers;
   await finishStep(site, host1, "using the features");
@@ -207,12 +240,14 @@ async function verifyData(site: Site): Promise<void> {
   await host1.run("for file in large/*; do kelp s3 cat s3://$file | cmp $file; done");
   site.log(await host1.run("kelp check"));
   // Reads would hide a bad replica.
-  await host3.run("systemctl stop kelp; kelp osd fsck --dir /mnt/disk1");
+  await host3.run(
+    "systemctl stop kelp; for disk in /mnt/disk*; do kelp osd fsck --dir $disk; done",
+  );
 }
 
 function prepareSite() {
   const [previous, current] = [buildPreviousDeb(), buildCurrentDeb(root)];
-  const site = new Site(root, [1, 1, 1]);
+  const site = new Site(root, [DISKS_PER_HOST, DISKS_PER_HOST, DISKS_PER_HOST]);
   onCleanup(() => site.close(".ci/out/upgrade"));
   copyPackage(site, previous);
   return { site, current };
@@ -223,13 +258,13 @@ describeWithLinux("servers upgrade and roll back without a failed request", () =
     skip(!hasPreviousCommit(), `needs commit ${PREVIOUS_COMMIT}; run git fetch --unshallow`);
   });
 
-  test("from the previous release, whose history and backups still restore", {
+  test("from the previous release, whose history and backups outlive a conversion", {
     timeout: TIMEOUT_MS,
   }, async () => {
     const { site, current } = prepareSite();
     const [host1, , host3] = site.servers;
     const guest = await createCluster(site);
-    const sources = await createDeletedData(site, guest);
+    const times = await createDeletedData(site, guest);
     await upgradeHosts(site, current, async () => {
       // The old release must be able to read what the new one has added to the backups.
       await vi.waitFor(() => host1.run("kelp backup run"), WAIT);
@@ -237,11 +272,13 @@ describeWithLinux("servers upgrade and roll back without a failed request", () =
       await host3.run(`. ./s3.env
         kelp restore s3://large --from-backup --at ${new Date().toISOString()} --to s3://large-copy
         for file in $(ls large); do kelp s3 cat s3://large-copy/$file | cmp large/$file; done`);
-      await restoreDeletedData(site, guest, host3, sources);
+      await restoreDeletedData(site, guest, host3, times);
     });
     await enableFeatures(site);
+    await applyPlan(site);
     await verifyBackups(site);
-    await restoreDeletedData(site, guest, host1, sources);
+    await restoreDeletedData(site, guest, host1, times);
+    await extractDeletedData(site, times);
     await verifyData(site);
   });
 });
