@@ -88,6 +88,10 @@ stage_growth() {
   stage_story "$@"
 }
 
+stage_manual() {
+  stage_story "$@"
+}
+
 stage_upgrade() {
   stage_story "$@"
 }

@@ -75,6 +75,7 @@ const FILE_STAGES: readonly (readonly [RegExp, Stage])[] = [
   [/\/story\/devices\./, { name: "devices", run: "by name", setupSeconds: 60 }],
   [/\/story\/ansible\./, { name: "ansible", run: "by name", setupSeconds: 90 }],
   [/\/story\/growth\./, { name: "growth", run: "by name", setupSeconds: 60 }],
+  [/\/story\/manual\./, { name: "manual", run: "by name", setupSeconds: 60 }],
   [/\/story\/.*\.interop\./, { name: "story", run: "release", setupSeconds: 60 }],
   [/\/upgrade\/packages\.interop\./, { name: "upgrade", run: "release", setupSeconds: 180 }],
   [

@@ -1,4 +1,4 @@
-/** Real SMTP and HTTP servers, by default on loopback, which stop when the test ends. */
+/** Real SMTP and HTTP servers, which stop when the test ends. */
 import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
@@ -10,15 +10,18 @@ import { createThirdPartyCa } from "../../harness/third-party-ca.ts";
 
 export const PASSWORD = "p@ss/w%rd";
 
-async function createIdentity(address: string) {
+/** Where a server listens, and the names in its certificate. */
+const LOOPBACK = { address: "127.0.0.1", port: 0, names: ["localhost", "127.0.0.1"] };
+
+async function createIdentity(names: readonly string[]) {
   const { pem: ca, issue } = await createThirdPartyCa("private");
-  const key = await issue("CN=receiver", { names: ["localhost", address] });
+  const key = await issue("CN=receiver", { names });
   return { ca, tls: { key, cert: key } };
 }
 
 /** Accepts logins without TLS too, so that a leaked password shows in `logins`. */
-export async function startSmtp({ hasTls = true, secure = false, address = "127.0.0.1" } = {}) {
-  const { ca, tls } = await createIdentity(address);
+export async function startSmtp({ hasTls = true, secure = false, at = LOOPBACK } = {}) {
+  const { ca, tls } = await createIdentity(at.names);
   const logins: { isSecure: boolean }[] = [];
   const mails: string[] = [];
   const smtp = new SMTPServer({
@@ -39,17 +42,17 @@ export async function startSmtp({ hasTls = true, secure = false, address = "127.
       done();
     },
   });
-  smtp.on("error", () => {}).listen(0, address);
+  smtp.on("error", () => {}).listen(at.port, at.address);
   await once(smtp.server, "listening");
   onTestFinished(() => void smtp.close(() => {}));
-  const host = `${address}:${(smtp.server.address() as AddressInfo).port}`;
+  const host = `${at.address}:${(smtp.server.address() as AddressInfo).port}`;
   const url = `smtp${secure ? "s" : ""}://ann@example.com@${host}?to=bob+kelp@example.com`;
   return { host, url, ca, logins, mails };
 }
 
 /** With status 0, requests get no response. */
-export async function startHttp({ hasTls = false, address = "127.0.0.1" } = {}) {
-  const { ca, tls } = await createIdentity(address);
+export async function startHttp({ hasTls = false, at = LOOPBACK } = {}) {
+  const { ca, tls } = await createIdentity(at.names);
   const requests: { path: string; headers: http.IncomingHttpHeaders; body: string }[] = [];
   const handle: http.RequestListener = async (request, response) => {
     const body = await text(request).catch(() => "");
@@ -57,9 +60,9 @@ export async function startHttp({ hasTls = false, address = "127.0.0.1" } = {}) 
     if (receiver.status > 0) response.writeHead(receiver.status).end(request.url);
   };
   const server = hasTls ? https.createServer(tls, handle) : http.createServer(handle);
-  await once(server.listen(0, address), "listening");
+  await once(server.listen(at.port, at.address), "listening");
   onTestFinished(() => server.close().closeAllConnections());
-  const url = `http${hasTls ? "s" : ""}://${address}:${(server.address() as AddressInfo).port}`;
+  const url = `http${hasTls ? "s" : ""}://${at.address}:${(server.address() as AddressInfo).port}`;
   const receiver = { url, ca, requests, status: 200 };
   return receiver;
 }

@@ -1,7 +1,7 @@
 /**
  * A server that boots systemd in a container. Its system disk and data disks are ext4 file systems
- * on loop devices, so a power cut loses the writes that were not synced. It has this machine's
- * programs, except Node.
+ * on loop devices, so a power cut loses the writes that were not synced. By default, it has
+ * this machine's programs, except Node.
  */
 import { execFile, execFileSync } from "node:child_process";
 import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
@@ -26,6 +26,12 @@ export const CREATE_ROOT = `
   for unit in getty.target systemd-logind.service; do ln -s /dev/null $unit; done
   ln -s ../disks.service local-fs.target.wants`;
 
+const COPY_ROOT = `
+  cp -a "$0/." .; : > etc/machine-id
+  cd etc/systemd/system
+  for unit in getty.target systemd-logind.service; do ln -s /dev/null $unit; done
+  mkdir -p local-fs.target.wants; ln -s ../disks.service local-fs.target.wants`;
+
 /** In a container, systemd ignores the block devices in /etc/fstab. */
 const DISKS_UNIT = `[Unit]
 DefaultDependencies=no
@@ -43,6 +49,8 @@ export interface ServerOptions {
   readonly root: string;
   readonly net: NetHost;
   readonly diskCount: number;
+  /** A root file system to copy and boot, instead of this machine's programs. */
+  readonly system?: string | undefined;
 }
 
 export class Server {
@@ -52,17 +60,19 @@ export class Server {
   readonly disks = new Map<string, string>();
   readonly #root: string;
   readonly #systemDisk: string;
+  readonly #hasOwnSystem: boolean;
   readonly #descriptors: number[] = [];
   #container: Daemon | undefined;
   #initPid = "";
 
-  constructor({ name, root, net, diskCount }: ServerOptions) {
+  constructor({ name, root, net, diskCount, system }: ServerOptions) {
     this.name = name;
     this.net = net;
     this.#root = root;
+    this.#hasOwnSystem = system !== undefined;
     const tree = join(root, name);
     mkdirSync(tree, { mode: 0o755 });
-    execFileSync("sh", ["-ec", CREATE_ROOT], { cwd: tree });
+    execFileSync("sh", system ? ["-ec", COPY_ROOT, system] : ["-ec", CREATE_ROOT], { cwd: tree });
     for (let number = 1; number <= diskCount; number++) {
       mkdirSync(join(tree, `mnt/disk${number}`), { recursive: true });
       this.disks.set(`/mnt/disk${number}`, this.#createDisk());
@@ -85,8 +95,12 @@ export class Server {
       `${this.#root}/shared:/srv`,
       `${this.#root}/shared/hosts:/etc/hosts`,
     ];
+    // From version 256 on, systemd refuses cgroup v1, which this machine may use.
+    const prepareSystem = this.#hasOwnSystem
+      ? "export SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1"
+      : "mount -t overlay -o lowerdir=/usr,upperdir=.usr/upper,workdir=.usr/work overlay usr";
     const script = `mount ${this.#systemDisk} ${tree}; cd ${tree}
-      mount -t overlay -o lowerdir=/usr,upperdir=.usr/upper,workdir=.usr/work overlay usr
+      ${prepareSystem}
       export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
       exec systemd-nspawn -D ${tree} --machine=${net.namespace} --hostname=${name} --register=no \\
         --keep-unit --console=pipe --network-namespace-path=/run/netns/${net.namespace} \\

@@ -27,13 +27,14 @@ export class Site {
   #clients: Clients | undefined;
   #token = "";
 
-  constructor(root: string, diskCounts: readonly [number, number, number]) {
+  /** `system` is the servers' root file system. By default, they have this machine's programs. */
+  constructor(root: string, diskCounts: readonly [number, number, number], system?: string) {
     this.directory = join(root, "shared");
     mkdirSync(this.directory);
     const hosts = "127.0.0.1 localhost\n10.0.0.100 s3.example.com photos.s3.example.com\n";
     writeFileSync(join(this.directory, "hosts"), this.localize(hosts));
     const create = (number: number, diskCount: number) =>
-      new Server({ name: `host${number}`, root, net: this.#net.host(number), diskCount });
+      new Server({ name: `host${number}`, root, net: this.#net.host(number), diskCount, system });
     this.servers = [create(1, diskCounts[0]), create(2, diskCounts[1]), create(3, diskCounts[2])];
   }
 
