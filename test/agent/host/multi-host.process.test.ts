@@ -329,7 +329,8 @@ async function growFromOneDisk(owner: Owner): Promise<void> {
 
 async function setUpAlerts(owner: Owner): Promise<void> {
   const address = owner.guide.net.ipOf(254);
-  const [smtp, hook] = [await startSmtp({ address }), await startHttp({ address })];
+  const at = { address, port: 0, names: [address] };
+  const [smtp, hook] = [await startSmtp({ at }), await startHttp({ at })];
   writeFileSync(join(root, "mail.pem"), smtp.ca);
   owner.define(/smtp\.example\.com(\S+)/g, `${smtp.host}$1 --ca-file mail.pem`);
   owner.define("https://checks.example.com", hook.url);
