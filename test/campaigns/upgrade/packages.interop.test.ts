@@ -19,6 +19,9 @@ const TIMEOUT_MS = 45 * 60_000;
 const SNAPSHOT_WAIT_MS = 30_000;
 const CONVERSION_WAIT = { timeout: 900_000, interval: 5_000 };
 const DISKS_PER_HOST = 2;
+/** The S3 client has three uploads in flight, and the hosts restart their gateways five times in all. */
+const MAX_INTERRUPTED_UPLOADS = 15;
+const RESERVED_STRIPE = /-\d+\.0$/;
 const INSTALL = "apt install ./kelp_*.deb";
 const RESTART = "kelp restart --rolling";
 const VAULT_KEYS = "--access-key VAULT --secret-key test-only";
@@ -140,12 +143,15 @@ async function applyPlan(site: Site): Promise<void> {
   const [host1] = site.servers;
   const read = async (command: string) => JSON.parse(await host1.run(`kelp ${command} --json`));
   const listReplicated = () => read("object ls gateway.data");
-  expect(await listReplicated()).not.toEqual([]);
+  expect((await listReplicated()).length).toBeGreaterThan(2 * MAX_INTERRUPTED_UPLOADS);
   await host1.run("kelp config set gateway gc-grace-period 30s");
   expect(await read("plan --apply --yes")).toMatchObject({ conversion: { layout: "3+3" } });
   await expect.poll(async () => (await read("status")).conversion, CONVERSION_WAIT).toBeUndefined();
   expect((await read("map dump")).plan).toMatchObject({ state: "done" });
-  expect.soft(await listReplicated()).toEqual([]);
+  // An interrupted upload leaves its reserved stripe for up to 20 minutes (invariant G26).
+  const left: { name: string }[] = await listReplicated();
+  expect(left.filter(({ name }) => !RESERVED_STRIPE.test(name))).toEqual([]);
+  expect(left.length).toBeLessThanOrEqual(MAX_INTERRUPTED_UPLOADS);
   await finishStep(site, host1, "the conversion");
 }
 
