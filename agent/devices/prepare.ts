@@ -39,8 +39,7 @@ import {
   withDeviceLock,
 } from "./mounts.ts";
 
-const REPAIR_HINT =
-  "To repair a header, see docs/how-to/encryption.md#restore-a-damaged-header.";
+const REPAIR_HINT = "To repair a header, see docs/how-to/encryption.md#restore-a-damaged-header.";
 
 export interface KeySource {
   /** The cluster's public keys, oldest first. */

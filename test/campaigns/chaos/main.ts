@@ -164,7 +164,9 @@ async function chaos({
   });
   const unmatched = selection.find((text) => !new Schedule(seed, [text]).next(cluster.topology));
   if (unmatched !== undefined) {
-    print(`no fault available on this machine matches "${unmatched}"; see docs/internals/testing.md`);
+    print(
+      `no fault available on this machine matches "${unmatched}"; see docs/internals/testing.md`,
+    );
     await cluster.close();
     await rm(directory, { recursive: true });
     return USAGE_EXIT_CODE;

@@ -62,10 +62,7 @@ function awsCli(): void {
   });
 
   test("assumes a role as in docs/how-to/users.md", async () => {
-    const guide = await readFile(
-      new URL("../../../docs/how-to/users.md", import.meta.url),
-      "utf8",
-    );
+    const guide = await readFile(new URL("../../../docs/how-to/users.md", import.meta.url), "utf8");
     const blocks = guide.split("```");
     const find = (start: string) =>
       assertDefined(
