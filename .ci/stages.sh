@@ -214,6 +214,10 @@ stage_browser() {
   run_tests "$@"
 }
 
+stage_site() {
+  stage_browser "$@"
+}
+
 stage_mutants() {
   install_debian_packages system
   npm run mutants -- "$@"

@@ -71,6 +71,7 @@ const FILE_STAGES: readonly (readonly [RegExp, Stage])[] = [
     { name: "clients", run: "ci", workers: 2, setupSeconds: 60 },
   ],
 
+  [/\/site\.browser\./, { name: "site", run: "by name", setupSeconds: 15 }],
   [/\.browser\./, { name: "browser", run: "release", workers: 1, setupSeconds: 15 }],
   [/\/story\/devices\./, { name: "devices", run: "by name", setupSeconds: 60 }],
   [/\/story\/ansible\./, { name: "ansible", run: "by name", setupSeconds: 90 }],
