@@ -175,7 +175,8 @@ class Keeper {
     const args = ["--vrrp", "--dont-fork", "--dont-respawn", "--log-console", "--no-syslog"];
     // From version 2.3 on, keepalived locks a PID file in /run for its BFD process, even with --vrrp.
     // The keeper's user cannot create that file, and keepalived then reports that it already runs.
-    if (await supportsBfd()) args.push("--no_bfd");
+    const hasBfd = await supportsBfd();
+    if (hasBfd) args.push("--no_bfd");
     for (const option of ["pid", "vrrp_pid"]) {
       await rm(pathOf(option), { force: true });
       args.push(`--${option}=${pathOf(option)}`);

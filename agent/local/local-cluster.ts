@@ -191,7 +191,8 @@ export class LocalCluster {
     const waitForOsds = () =>
       Promise.all(startups.filter((_, index) => daemons[index]?.layer === LAYER.osd));
     if (isNew || presets?.buckets.length) await waitForOsds();
-    await (applyFile ? applyFile(waitForOsds) : recordStartWithoutFile(access.client));
+    if (applyFile === undefined) await recordStartWithoutFile(access.client);
+    else await applyFile(waitForOsds);
     await this.#createBuckets(key, isNew, abort);
     for (const daemon of deferred) if (daemon.layer === LAYER.server) supervisor.run(daemon);
     agent.register(access.client);

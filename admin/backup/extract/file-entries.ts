@@ -21,7 +21,7 @@ import { describeDamage, type Entry, type Loss, lostRange, type Piece } from "./
 import { mapName } from "./names.ts";
 
 const MAX_PATH_BYTES = 4_096;
-/** A read takes several MiB while it is decoded, and the cache of packs already takes 48. */
+/** A read takes several MiB while it is decoded, and the cache of packs already takes 48 MiB. */
 const MAX_READS_PER_FILE = 4;
 
 /** `path` is empty for the root, and otherwise starts with a slash. */

@@ -48,6 +48,13 @@ const RUN_ELSEWHERE = [
 /** These commands ask for confirmation on a terminal. */
 const ASKS = /^kelp (?:disk (?:replace|rm)|history purge|backup restore|bucket set .* off)\b/;
 
+function makeUnattended(line: string): string {
+  if (ASKS.test(line)) return `${line} --yes`;
+  // The doctor exits with 1 if the machine that runs the test has a problem.
+  if (line.startsWith("kelp doctor")) return `${line} || [ $? = 1 ]`;
+  return line;
+}
+
 function listCommands(heading: string): string[] {
   return listShellCommands(assertDefined(SECTIONS.get(heading), `the section "${heading}"`));
 }
@@ -284,14 +291,8 @@ class Owner {
   async run(number: number, command = ""): Promise<string> {
     this.remaining.delete(command);
     const line = this.#values.reduce((text, [from, to]) => text.replaceAll(from, to), command);
-    // The doctor exits with 1 if the machine that runs the test has a problem.
-    const suffix = ASKS.test(line)
-      ? " --yes"
-      : line.startsWith("kelp doctor")
-        ? " || [ $? = 1 ]"
-        : "";
     const input = line.includes("--password -") ? PASSWORD : "password";
-    const script = `cd ${root}\necho '${input}' | ${line}${suffix}`;
+    const script = `cd ${root}\necho '${input}' | ${makeUnattended(line)}`;
     const { isSuccess, out, err } = await this.guide.host(number).try(script);
     expect.soft(isSuccess, `${line}\n${out}${err}`).toBe(true);
     return out;
