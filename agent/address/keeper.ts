@@ -172,6 +172,10 @@ class Keeper {
     const version = isIP(ipOf(plan.address));
     // Let servers bind an address before it arrives, so that no connection is refused afterwards.
     await writeFile(`/proc/sys/net/ipv${version}/ip_nonlocal_bind`, "1").catch(logError);
+    // An IPv4 address that the host receives after the floating one is a secondary address.
+    // Without this setting, the kernel would delete it together with the floating one.
+    if (version === 4)
+      await writeFile("/proc/sys/net/ipv4/conf/all/promote_secondaries", "1").catch(logError);
     const args = ["--vrrp", "--dont-fork", "--dont-respawn", "--log-console", "--no-syslog"];
     // From version 2.3 on, keepalived locks a PID file in /run for its BFD process, even with --vrrp.
     // The keeper's user cannot create that file, and keepalived then reports that it already runs.

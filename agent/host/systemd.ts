@@ -320,6 +320,7 @@ WatchdogSignal=SIGKILL
 NotifyAccess=all
 ${formatSandbox("CAP_NET_ADMIN CAP_NET_RAW", { RestrictAddressFamilies: families })}
 ReadWritePaths=-/proc/sys/net/ipv4/ip_nonlocal_bind -/proc/sys/net/ipv6/ip_nonlocal_bind
+ReadWritePaths=-/proc/sys/net/ipv4/conf/all/promote_secondaries
 `;
   return [
     [`${KEEPER_NAME}.socket`, formatPrivateSocket("floating address requests", KEEPER_SOCKET)],

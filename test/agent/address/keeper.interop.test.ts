@@ -174,6 +174,21 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60_000 }, () => {
       await expect.poll(host.holds, WAIT).toBe(true);
     });
 
+    test("a release keeps an address that the host received after the floating one", async () => {
+      const { candidates, hosts } = await startKeepers(1);
+      const [host] = hosts;
+      const own = `${candidates[0]}/24`;
+      expect(await host.send("renew")).toBe(OK);
+      await expect.poll(host.holds, WAIT).toBe(true);
+      host.runIp(`address delete ${own} dev eth0`);
+      await expect.poll(host.holds, WAIT).toBe(true);
+      host.runIp(`address add ${own} dev eth0`);
+
+      expect(await host.send("release")).toBe(OK);
+      expect(host.holds()).toBe(false);
+      expect(host.listHeld([own])).toEqual([own]);
+    });
+
     const faults = ["a hung agent", "a killed keepalived", "a killed keeper", "a hung keepalived"];
     test.each(faults.slice(0, KELP_LONG ? undefined : 2))(
       "N13: %s does not leave the address behind",

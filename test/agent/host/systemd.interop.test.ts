@@ -203,6 +203,7 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
         );
       await expect(bindDashboardPort(FLOATING_IP)).rejects.toThrow(/already in use/);
       expect(await run("cat /proc/sys/net/ipv4/ip_nonlocal_bind")).toBe("1");
+      expect(await run("cat /proc/sys/net/ipv4/conf/all/promote_secondaries")).toBe("1");
       const status = await run("cat /proc/$(pgrep -nu kelp-address keepalived)/status");
       expect(status).toContain("CapBnd:\t0000000000003000");
       for (const attempt of [
