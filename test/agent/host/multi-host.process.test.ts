@@ -335,7 +335,7 @@ async function setUpAlerts(owner: Owner): Promise<void> {
   writeFileSync(join(root, "mail.pem"), smtp.ca);
   owner.define(/smtp\.example\.com(\S+)/g, `${smtp.host}$1 --ca-file mail.pem`);
   owner.define("https://checks.example.com", hook.url);
-  owner.define("https://ntfy.sh", `ntfy+${hook.url}`);
+  owner.define("https://ntfy.sh", hook.url);
   await owner.follow(
     1,
     "# Get alerts",
