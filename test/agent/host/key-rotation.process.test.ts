@@ -7,6 +7,7 @@ import { formatPrivateKey } from "../../../cluster/auth/credential.ts";
 import { readKeyring } from "../../../cluster/auth/key-file.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { loginOf } from "../../../cluster/coordination/identity.ts";
 import { CREDENTIALS_PATH } from "../../../cluster/coordination/paths.ts";
 import { decodeRefusal } from "../../../cluster/net/tls.ts";
 import { NbdClient } from "../../block/nbd/nbd-client.ts";
@@ -83,7 +84,8 @@ async function connectNbd(host: string, directory: string, caDirectory = directo
 /** Follows "Recover all monitors" in docs/how-to/deploy.md. */
 async function loseAndRecoverMonitors(first: Machine, machines: readonly Machine[]): Promise<void> {
   // An earlier snapshot would revoke the credentials of a host that has just been rekeyed.
-  const { mzxid } = await first.json(`kelp znode stat ${CREDENTIALS_PATH}`);
+  const login = loginOf(await readKeyring(first.pathOf("mnt/new.key")), "owner");
+  const { mzxid } = await first.json(`kelp znode info ${CREDENTIALS_PATH} --auth digest:${login}`);
   const isStored = async () =>
     (await first.json("kelp cluster snapshots"))[0].zxid >= Number(mzxid);
   await waitFor("a snapshot has the credentials", isStored, { timeoutMs: 120_000 });
